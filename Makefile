@@ -125,7 +125,7 @@ openapi: ## regenerate openapi/openapi.json from the code
 	$(CARGO) run --locked --quiet -- openapi > openapi/openapi.json.new
 	mv openapi/openapi.json.new openapi/openapi.json
 
-settings: ## regenerate .env.example from src/config.rs
+settings: ## regenerate .env.example from src/config/mod.rs
 	$(CARGO) run --locked --quiet -- settings > .env.example.new
 	mv .env.example.new .env.example
 

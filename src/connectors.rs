@@ -9,8 +9,8 @@ pub use connector::{Access, Failure, Receipt};
 use connector::{Secrets, Settings};
 pub use smtp::{Email, KINDS, Mailer, Mailers, SANDBOX, SMTP, Sender};
 
-use crate::connection::{self, Destination};
 use crate::db::{Db, DbError};
+use crate::store::connection::{self, Destination};
 
 /// The drivers of all supported ERPs.
 #[must_use]

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+use order_service::api::{self, search};
 use order_service::app::{self, App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, Pool};
-use order_service::retention::{self, Cleaner, Due, Step};
+use order_service::store::api_key;
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
-use order_service::{api, api_key, search};
+use order_service::workers::retention::{self, Cleaner, Due, Step};
 
 mod cli;
 

@@ -8,11 +8,11 @@ use utoipa::ToSchema;
 use super::annotations::errors::error_responses;
 use super::annotations::examples::TIMESTAMP;
 use super::annotations::schemas::{SchemaFn, one_of};
-use super::error::ApiError;
-use super::reader::Reader;
-use crate::connection::{self, Connection, Destination};
+use super::http::error::ApiError;
+use super::http::reader::Reader;
 use crate::db;
-use crate::shop::{self, Intake, Shop};
+use crate::store::connection::{self, Connection, Destination};
+use crate::store::shop::{self, Intake, Shop};
 
 /// Get the state of the connections
 ///

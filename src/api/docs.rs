@@ -7,7 +7,7 @@ use actix_web::http::header::ContentEncoding;
 use actix_web::web::{Bytes, Data, Redirect};
 use actix_web::{HttpResponse, web};
 
-use super::error::ApiError;
+use super::http::error::ApiError;
 use super::openapi::serve::EncodedSpec;
 use crate::problem::{Code, Problem};
 

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::annotations::errors::error_responses;
 use super::annotations::schemas::{impl_schema, object, one_of};
-use super::error::ApiError;
+use super::http::error::ApiError;
 use super::readiness::Readiness;
 use super::state::AppState;
 

@@ -8,15 +8,15 @@ use utoipa::ToSchema;
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{OPERATION_ID, ORDER_ID, ORDER_PATH};
 use super::annotations::schemas::{self, SchemaFn, one_of};
-use super::error::ApiError;
-use super::reader::{Reader, json_response, to_json};
-use crate::connection::outcome::Outcome;
+use super::http::error::ApiError;
+use super::http::reader::{Reader, json_response, to_json};
 use crate::db;
-use crate::history::{self, Event, EventData};
 use crate::idempotency::operation::Status;
-use crate::message;
-use crate::outbox::audit_log::Decision;
+use crate::order::history::{self, Event, EventData};
 use crate::problem::{Code, Links};
+use crate::store::audit_log::Decision;
+use crate::store::connection::outcome::Outcome;
+use crate::store::mail;
 use crate::store::order::order_path;
 use crate::store::payment::Payment;
 use crate::store::refund::Refund;
@@ -225,7 +225,7 @@ struct DecisionView {
 }
 
 const STATUS: SchemaFn = || one_of(Status::TEXTS, "The current status.");
-const MAIL_STATUS: SchemaFn = || one_of(message::Status::TEXTS, "The current status.");
+const MAIL_STATUS: SchemaFn = || one_of(mail::Status::TEXTS, "The current status.");
 const AMOUNT: SchemaFn = || schemas::decimal_text("The amount paid.");
 const REFUNDED: SchemaFn = || schemas::decimal_text("The amount refunded.");
 

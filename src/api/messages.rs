@@ -10,16 +10,16 @@ use super::annotations::errors::error_responses;
 use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of};
-use super::error::ApiError;
-use super::idempotent::{CommandResponse, Idempotent};
-use super::reader::Reader;
+use super::http::error::ApiError;
+use super::http::idempotent::{CommandResponse, Idempotent};
+use super::http::reader::Reader;
 use super::state::AppState;
 use crate::commands::send_message::{SendMessage, message_path};
 use crate::db;
 use crate::idempotency::response::operation_path;
-use crate::message::template::{Locale, Template};
-use crate::message::{self, Status};
 use crate::problem::{Code, Links};
+use crate::store::mail::template::{Locale, Template};
+use crate::store::mail::{self, Status};
 use crate::store::order::order_path;
 
 /// Email the customer of an order
@@ -72,7 +72,7 @@ pub async fn send_message(app: Data<AppState>, request: Idempotent<SendMessage>)
 )]
 pub async fn get_message(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("messages:read")?;
-    let message = reader.find(message::find, Code::MessageNotFound, "There is no message with this id.").await?;
+    let message = reader.find(mail::find, Code::MessageNotFound, "There is no message with this id.").await?;
     Ok(HttpResponse::Ok().json(MessageView {
         links: Links::default()
             .with("self", message_path(&message.message_id))

@@ -10,15 +10,15 @@ use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use super::annotations::errors;
 use super::annotations::headers::{self, ResponseHeader};
 use super::annotations::schemas::Schemas;
-use super::policy::Policy;
+use super::policy::{self, Policy};
 use super::{
-    connections, health, history, messages, operations, orders, payments, policy, refunds, reservations, shipments,
-    shops, stock, stuck,
+    connections, health, history, issues, messages, operations, orders, payments, refunds, reservations, shipments,
+    shops, stock,
 };
-use crate::api_key::SCOPES;
 use crate::commands::{SPECS, Spec};
 use crate::config::Config;
 use crate::problem::{Code, Storage};
+use crate::store::api_key::SCOPES;
 
 pub(super) mod serve;
 mod webhooks;
@@ -53,8 +53,8 @@ mod webhooks;
         reservations::release_reservation,
         messages::send_message,
         messages::get_message,
-        stuck::list_stuck,
-        stuck::resolve_delivery,
+        issues::list_stuck,
+        issues::resolve_delivery,
         connections::list_connections,
         shops::receive,
         policy::get_policy,

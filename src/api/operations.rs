@@ -17,12 +17,14 @@ use super::annotations::errors::error_responses;
 use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of};
-use super::error::ApiError;
-use super::idempotent::{CommandResponse, Idempotent};
-use super::page::{self, Parameter, Query, Values, narrow, query_parameters};
-use super::prefer;
-use super::reader::{Reader, json_response, to_json};
+use super::http::error::ApiError;
+use super::http::idempotent::{CommandResponse, Idempotent};
+use super::http::page::{self, Parameter, Query, Values, narrow, query_parameters};
+use super::http::prefer;
+use super::http::reader::{Reader, json_response, to_json};
 use super::state::AppState;
+use crate::api::search::{MAX_SCANNED_ROWS, SELECTIVE_LIMIT, if_selective};
+use crate::commands::resolution::TARGET_FIELD;
 use crate::commands::resolve_operation::ResolveOperation;
 use crate::commands::retry_operation::RetryOperation;
 use crate::commands::send_message::message_path;
@@ -31,10 +33,8 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::idempotency::claim;
 use crate::idempotency::operation::{Status, retained};
 use crate::idempotency::response::operation_path;
-use crate::outbox::resolution::TARGET_FIELD;
-use crate::outbox::stuck::UNRESOLVED;
+use crate::issues::dead_letters::UNRESOLVED;
 use crate::problem::{Code, Links, Problem};
-use crate::search::{MAX_SCANNED_ROWS, SELECTIVE_LIMIT, if_selective};
 use crate::store::order::order_path;
 use crate::{after_cursor, on_db, up_to_cursor};
 
@@ -93,7 +93,7 @@ pub async fn get_operation(reader: Reader) -> Result<HttpResponse, ApiError> {
     if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT))
         // The wait is only a preference (RFC 7240), so a tenant with too many long polls gets an
         // immediate response.
-        && super::limits::admit_long_poll(&reader.request)
+        && super::http::limits::admit_long_poll(&reader.request)
     {
         response.insert_header(prefer::applied(wait));
         if !row.status.is_final() {

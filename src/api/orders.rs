@@ -22,12 +22,13 @@ use super::annotations::headers::{IdempotencyHeaders, PreconditionHeaders};
 use super::annotations::schemas::{
     SchemaFn, Schemas, command_schemas, decimal_text, impl_schema, links, nullable_text, object, one_of,
 };
-use super::error::ApiError;
-use super::idempotent::{CommandResponse, Idempotent};
-use super::page::{self, Parameter, Query, Values, query_parameters};
-use super::reader::{Reader, json_response, to_json};
+use super::http::error::ApiError;
+use super::http::idempotent::{CommandResponse, Idempotent};
+use super::http::page::{self, Parameter, Query, Values, query_parameters};
+use super::http::reader::{Reader, json_response, to_json};
 use super::state::AppState;
 use super::{operations, shipments};
+use crate::api::search::{self, Filter, Keys};
 use crate::body::Body;
 use crate::commands::cancel_order::CancelOrder;
 use crate::commands::create_order::CreateOrder;
@@ -38,7 +39,6 @@ use crate::idempotency::response::operation_path;
 use crate::json::Json;
 use crate::on_db;
 use crate::problem::{Code, Links};
-use crate::search::{self, Filter, Keys};
 use crate::store::order::{self, Fulfilment, Status, order_path};
 use crate::store::shipment::{self, Ledger, ShipmentRow};
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::annotations::errors::error_responses;
-use super::reader::Reader;
+use super::http::reader::Reader;
 use crate::config::Config;
 use crate::idempotency::{fingerprint, key};
 use crate::problem::{CATALOGUE, Code, Storage};

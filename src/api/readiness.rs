@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use super::error::{ApiError, problem_of};
+use super::http::error::{ApiError, problem_of};
 use crate::config::Config;
 use crate::db::{self, Db, DbError, Pool, Pools};
 use crate::idempotency::claim;

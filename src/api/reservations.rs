@@ -10,9 +10,9 @@ use super::annotations::errors::error_responses;
 use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, TIMESTAMP, command_result};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, decimal_text, one_of};
-use super::error::ApiError;
-use super::idempotent::{CommandResponse, Idempotent};
-use super::reader::Reader;
+use super::http::error::ApiError;
+use super::http::idempotent::{CommandResponse, Idempotent};
+use super::http::reader::Reader;
 use super::state::AppState;
 use crate::commands::create_reservation::{CreateReservation, reservation_path};
 use crate::commands::release_reservation::ReleaseReservation;
@@ -20,8 +20,7 @@ use crate::db;
 use crate::idempotency::response::operation_path;
 use crate::problem::{Code, Links};
 use crate::store::order::order_path;
-use crate::store::stock::reservation;
-use crate::store::stock::reservation::ReservationState;
+use crate::store::stock::reservation::{self, ReservationState};
 
 /// Reserve stock
 ///

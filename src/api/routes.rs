@@ -6,10 +6,10 @@ use actix_web::http::Method;
 use actix_web::http::header::{ALLOW, HeaderValue};
 use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, Route, guard, web};
 
-use super::error::{ApiError, problem_response};
+use super::http::error::{ApiError, problem_response};
 use super::{
-    connections, docs, health, history, messages, operations, orders, payments, policy, refunds, reservations,
-    shipments, shops, stock, stuck,
+    connections, docs, health, history, issues, messages, operations, orders, payments, policy, refunds, reservations,
+    shipments, shops, stock,
 };
 use crate::problem::{Code, Problem};
 
@@ -40,8 +40,8 @@ fn endpoints() -> Vec<Endpoint> {
         post("/v1/reservations/{reservationId}/release", reservations::release_reservation),
         post("/v1/messages", messages::send_message),
         get("/v1/messages/{messageId}", messages::get_message),
-        get("/v1/stuck", stuck::list_stuck),
-        post("/v1/deliveries/{deliveryId}/resolve", stuck::resolve_delivery),
+        get("/v1/stuck", issues::list_stuck),
+        post("/v1/deliveries/{deliveryId}/resolve", issues::resolve_delivery),
         get("/v1/connections", connections::list_connections),
         post("/v1/shops/{path}", shops::receive),
         get("/v1/idempotency-policy", policy::get_policy),

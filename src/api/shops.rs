@@ -7,17 +7,17 @@ use std::time::Duration;
 use actix_web::{HttpRequest, HttpResponse, web};
 use connector::shop::{Authentication, Webhook};
 
-use super::access::RequestNotes;
 use super::annotations::errors::error_responses;
-use super::error::{ApiError, problem_of};
+use super::http::access::RequestNotes;
+use super::http::error::{ApiError, problem_of};
+use super::http::{body, limits, path};
 use super::state::AppState;
-use super::{body, limits, path};
-use crate::connection::outcome::shortened;
 use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::problem::{Code, Problem};
-use crate::shop::events::{self, Event, Source};
-use crate::shop::{self, Shop};
+use crate::store::connection::outcome::shortened;
+use crate::store::shop::events::{self, Event, Source};
+use crate::store::shop::{self, Shop};
 
 /// How long a response waits for the shop's stored webhook error to be cleared.
 const CLEAR_ERROR_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use actix_web::HttpRequest;
 use actix_web::web::Data;
 
-use super::rate_limit::RateLimit;
+use super::http::rate_limit::RateLimit;
 use super::readiness::Readiness;
 use super::watch::Watch;
-use crate::api_key::last_use::UsedKeys;
 use crate::commands::Service;
 use crate::config::Config;
 use crate::db::{Db, DbError, OpenError, Pools};
-use crate::shop::Missed;
+use crate::store::api_key::last_use::UsedKeys;
+use crate::store::shop::Missed;
 
 /// The state that all handlers share.
 #[allow(missing_debug_implementations, reason = "the pools do not implement Debug")]

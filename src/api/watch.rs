@@ -62,7 +62,7 @@ impl Watch {
             self.poll_once(&pool).await;
             Ok::<(), std::convert::Infallible>(())
         };
-        crate::worker::every("operation watch", INTERVAL, work).await;
+        crate::workers::every("operation watch", INTERVAL, work).await;
     }
 
     /// Reads the watched operations once, and wakes the clients of those that changed.

@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::outbox::Relay;
+use crate::workers::relay::Relay;
 
 /// The minimum time that shutdown allows for recording aborted attempts. An unrecorded attempt has
 /// to wait for its lease to expire, and a mail then needs an operator.

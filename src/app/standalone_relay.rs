@@ -15,12 +15,12 @@ use super::{StartError, Task, background, metrics_of, serve_metrics};
 use crate::api::Readiness;
 use crate::config::Config;
 use crate::db::Pools;
-use crate::erp_sync::ErpPoller;
-use crate::inbox::Inbox;
-use crate::notify::Notifier;
-use crate::outbox::Relay;
-use crate::shop::Missed;
-use crate::stock_sync::StockSyncer;
+use crate::store::shop::Missed;
+use crate::workers::erp_sync::ErpPoller;
+use crate::workers::inbox::Inbox;
+use crate::workers::notify::Notifier;
+use crate::workers::relay::Relay;
+use crate::workers::stock_sync::StockSyncer;
 
 /// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
 /// lock.

@@ -1,10 +1,11 @@
 //! Saving and checking connections, shared by the subcommands `erp`, `mail` and `shop`.
 
 use order_service::config::{Config, SECRET_PREFIX};
-use order_service::connection::{self, Connection, Destination, NO_ERP};
 use order_service::db::{self, Db};
-use order_service::outbox;
-use order_service::{api_key, app};
+use order_service::store::api_key;
+use order_service::store::connection::{self, Connection, Destination, NO_ERP};
+use order_service::workers::relay;
+use order_service::{app, outbox};
 
 use super::{CliError, printable, report};
 
@@ -18,7 +19,7 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
         return Err(format!("--secret-env must name a variable that begins with {SECRET_PREFIX}").into());
     }
     app::check_connection(config, wanted)?;
-    let in_doubt = outbox::connect(db, wanted)?;
+    let in_doubt = relay::connect(db, wanted)?;
     let waiting = outbox::waiting(db, tenant, wanted.destination)?;
     if wanted.kind == NO_ERP {
         // Withdraw the pending messages now. An ERP connected before the next relay tick must not
@@ -95,7 +96,7 @@ pub(super) fn check(config: &Config, db: &mut Db, (tenant, destination): (&str, 
         report(printable(error));
     }
     let now = db.now()?;
-    let status = actix_web::rt::System::new().block_on(outbox::ping(config, &found, now));
+    let status = actix_web::rt::System::new().block_on(relay::ping(config, &found, now));
     report(printable(&status.map_err(|failure| printable(&failure.to_string()))?));
     print_choices(config, &found);
     Ok(())

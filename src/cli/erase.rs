@@ -4,7 +4,7 @@ use std::io::{Write, stdout};
 
 use clap::Args;
 use order_service::config::Config;
-use order_service::erase::{self, Target};
+use order_service::order::erase::{self, Target};
 
 use super::{CliError, open_existing};
 

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
-use order_service::connection::Destination;
-use order_service::erp_sync::ErpPoller;
+use order_service::store::connection::Destination;
+use order_service::workers::erp_sync::ErpPoller;
 
 use super::reconcile::{self, Reconcile};
 use super::{CliError, connection, open_existing};

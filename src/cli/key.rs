@@ -4,9 +4,9 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use clap::Subcommand;
-use order_service::api_key::{self, KeyInfo};
 use order_service::config::{Config, DatabaseUrl};
 use order_service::db::{self, Db};
+use order_service::store::api_key::{self, KeyInfo};
 
 use super::{CliError, hint, open_existing};
 

@@ -2,12 +2,12 @@
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
-use order_service::connection::{Connection, Destination};
 use order_service::connectors::{KINDS, SMTP, Sender};
 use order_service::db::Db;
+use order_service::store::connection::{Connection, Destination};
 
-use super::connection::reject_unsupported;
-use super::{CliError, connection, open_existing};
+use super::connection::{self, reject_unsupported};
+use super::{CliError, open_existing};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {

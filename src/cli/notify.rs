@@ -3,13 +3,13 @@
 use std::io::{Write, stdout};
 
 use clap::{Args, Subcommand};
-use order_service::api_key;
 use order_service::config::{Config, SECRET_PREFIX};
-use order_service::connection::{self, Destination};
 use order_service::db::{self, Db, Pools};
-use order_service::notify::Notifier;
-use order_service::notify::plan::Notification;
-use order_service::notify::recipients::{self, Channel, Recipient};
+use order_service::store::api_key;
+use order_service::store::connection::{self, Destination};
+use order_service::workers::notify::Notifier;
+use order_service::workers::notify::plan::Notification;
+use order_service::workers::notify::recipients::{self, Channel, Recipient};
 use url::Url;
 
 use super::{CliError, hint, open_existing, printable};

@@ -8,10 +8,10 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use order_service::app;
 use order_service::config::Config;
-use order_service::connection::{self, Destination};
 use order_service::connectors::sandbox;
 use order_service::db::{Pool, Timestamp};
-use order_service::reconcile::{Event, Finding, Reconciler, Summary};
+use order_service::store::connection::{self, Destination};
+use order_service::workers::reconcile::{Event, Finding, Reconciler, Summary};
 
 use super::{CliError, hint, open_existing, printable};
 

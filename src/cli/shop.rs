@@ -6,11 +6,12 @@ use chrono::{NaiveDate, NaiveTime};
 use clap::{Args, Subcommand};
 use connector::shop::ShopConnector;
 use order_service::config::{Config, SECRET_PREFIX};
-use order_service::connection::{Connection, Destination, NO_ERP};
+use order_service::connectors;
 use order_service::db::{self, Db};
-use order_service::inbox::{ShopApis, save_shop};
-use order_service::shop::{self, Shop, events, snapshots};
-use order_service::{api_key, connectors};
+use order_service::store::api_key;
+use order_service::store::connection::{Connection, Destination, NO_ERP};
+use order_service::store::shop::{self, Shop, events, snapshots};
+use order_service::workers::inbox::{ShopApis, save_shop};
 use serde_json::{Value, json};
 
 use super::{CliError, connection, hint, open_existing, printable};
@@ -107,7 +108,8 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::Set(args) => set(config, &mut db, args)?,
         Command::Notify(args) => notify(config, &mut db, args)?,
         Command::Check(shop_name) => {
-            let outbound = order_service::connection::find(&mut db, &shop_name.tenant, destination(&shop_name)?)?;
+            let outbound =
+                order_service::store::connection::find(&mut db, &shop_name.tenant, destination(&shop_name)?)?;
             if let Some(outbound) = outbound.filter(|outbound| outbound.kind != NO_ERP) {
                 connection::check(config, &mut db, (&shop_name.tenant, outbound.destination))?;
                 // A custom shop only receives notifications; it sends its orders through the API.

@@ -3,13 +3,13 @@
 use std::io::{Write, stdout};
 
 use clap::{Args, Subcommand};
-use order_service::api_key;
 use order_service::config::Config;
 use order_service::db::{self, Db, Pools};
-use order_service::shop::stock_syncs::{self, StockSync};
-use order_service::shop::{self, Shop};
-use order_service::stock_sync::plan::{Change, Plan};
-use order_service::stock_sync::{self, StockSyncer};
+use order_service::store::api_key;
+use order_service::store::shop::stock_syncs::{self, StockSync};
+use order_service::store::shop::{self, Shop};
+use order_service::workers::stock_sync::plan::{Change, Plan};
+use order_service::workers::stock_sync::{self, StockSyncer};
 
 use super::{CliError, hint, open_existing, printable};
 

@@ -10,17 +10,18 @@ use model::order::id::ORDER_ID;
 use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::Body;
+use crate::commands::precondition::Precondition;
 use crate::connectors::{self, MessageType};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
+use crate::issues::of_erp;
 use crate::json::Json;
-use crate::outbox::{self, lifecycle};
-use crate::precondition::Precondition;
+use crate::order::lifecycle;
+use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::shop::issues::of_erp;
 use crate::store::order::{self, Change, Fulfilment, OrderRow, Status};
 use crate::store::shipment::Ledger;
-use crate::tx::Tx;
 
 /// The new content of an exported order, and the version that it is based on.
 #[derive(Clone, Debug)]

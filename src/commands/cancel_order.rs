@@ -6,18 +6,19 @@ use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
 use crate::body::{Body, Text};
-use crate::connection;
 use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::json::Json;
-use crate::outbox::{self, lifecycle};
+use crate::order::lifecycle;
+use crate::outbox;
 use crate::problem::{Code, Problem};
+use crate::store::connection;
 use crate::store::order::{self, CancelledBy, Change, OrderRow, Status};
 use crate::store::stock::reservation;
-use crate::tx::Tx;
 
 /// Every declined cancellation leaves an outbox message. Other commands stop at half this limit, so
 /// that an order can still be cancelled after them.

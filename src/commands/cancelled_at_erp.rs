@@ -8,11 +8,11 @@ use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::body::{Body, Nothing};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::lifecycle;
+use crate::idempotency::tx::Tx;
+use crate::order::lifecycle;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, CancelledBy, Change, Status};
 use crate::store::stock::reservation;
-use crate::tx::Tx;
 
 /// The order that was cancelled in the ERP.
 #[derive(Clone, Debug)]

@@ -11,12 +11,12 @@ use super::amend_order::AmendOrder;
 use super::put_order::PutOrder;
 use super::{Command, Method, Spec, audit, lock_order};
 use crate::body::{Body, Text, Violation, code};
+use crate::commands::precondition::Precondition;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::precondition::Precondition;
+use crate::idempotency::tx::Tx;
 use crate::problem::Problem;
 use crate::store::order::{self, Status};
-use crate::tx::Tx;
 
 /// The corrected address, and the version of the order that it is based on.
 #[derive(Clone, Debug)]

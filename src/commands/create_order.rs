@@ -11,10 +11,10 @@ use crate::db::DbError;
 use crate::idempotency::RequestContext;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::outbox;
 use crate::problem::Problem;
 use crate::store::order::{self, NewOrder, Status};
-use crate::tx::Tx;
 
 /// The order to create. It is boxed because it takes a kilobyte, which every future that holds it
 /// would copy.

@@ -10,13 +10,13 @@ use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::json::Json;
 use crate::money::{exact, sum};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::{self, Change, OrderRow, Status};
 use crate::store::payment::{self, Payment, PaymentRow};
-use crate::tx::Tx;
 
 /// The payment to record.
 #[derive(Clone, Debug)]

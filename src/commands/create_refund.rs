@@ -11,15 +11,15 @@ use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
+use crate::issues::{IssueCode, of_erp};
 use crate::json::Json;
 use crate::money::{exact, sum};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
-use crate::shop::issues::{IssueCode, of_erp};
 use crate::store::order::{self, Change, Fulfilment, OrderRow, Status};
 use crate::store::refund::{self, Refund, RefundRow};
 use crate::store::shipment::{self, Ledger};
-use crate::tx::Tx;
 
 /// Limits per order, because each message to the ERP repeats all earlier refunds.
 const MAX_REFUNDS: usize = 100;

@@ -9,11 +9,11 @@ use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violati
 use crate::db;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Problem};
 use crate::store::order::Status;
-use crate::store::stock::reservation::{Line, Shortage, Wanted};
-use crate::store::stock::{MAX_SKU, reservation};
-use crate::tx::Tx;
+use crate::store::stock::MAX_SKU;
+use crate::store::stock::reservation::{self, Line, Shortage, Wanted};
 
 /// The limit per order, because a cancellation releases all its lines in one transaction.
 const MAX_RESERVED_LINES: i64 = 10_000;

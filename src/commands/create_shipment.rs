@@ -4,12 +4,13 @@ use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::{Kind, lifecycle};
+use crate::idempotency::tx::Tx;
+use crate::order::lifecycle;
+use crate::outbox::Kind;
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::{self, Change, Fulfilment, OrderRow};
 use crate::store::refund;
 use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow};
-use crate::tx::Tx;
 
 /// The limit per order, because every read of an order loads all its shipments.
 const MAX_SHIPMENTS: usize = 100;

@@ -10,10 +10,11 @@ use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order
 use crate::body::{Body, Nothing};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::{Kind, lifecycle};
+use crate::idempotency::tx::Tx;
+use crate::order::lifecycle;
+use crate::outbox::Kind;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Change, Fulfilment, Status};
-use crate::tx::Tx;
 
 /// The order that has nothing left to ship.
 #[derive(Clone, Debug)]

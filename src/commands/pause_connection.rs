@@ -5,13 +5,13 @@
 
 use super::{Command, Method, Spec, audit};
 use crate::body::{Body, Text, Violation, code};
-use crate::health::ConnectionId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
+use crate::issues::health::ConnectionId;
 use crate::problem::Problem;
-use crate::shop::stock_syncs;
-use crate::tx::Tx;
-use crate::{connection, shop};
+use crate::store::connection;
+use crate::store::shop::{self, stock_syncs};
 
 /// The connection, and whether it is to be paused.
 #[derive(Clone, Debug)]

@@ -7,19 +7,19 @@ use model::order::id::{ORDER_ID, may_be_chosen};
 use super::create_order::{new_order, reject_duplicate, write_order};
 use super::{Command, Method, Spec, cause, check_message_limit};
 use crate::body::{Body, Violation};
-use crate::connection;
+use crate::commands::precondition::Precondition;
 use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::money::exact;
+use crate::order::rejected;
 use crate::outbox;
-use crate::outbox::rejected;
-use crate::precondition::Precondition;
 use crate::problem::{Code, Problem};
+use crate::store::connection;
 use crate::store::order::{self, Fulfilment, OrderRow, Status};
-use crate::tx::Tx;
 
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]

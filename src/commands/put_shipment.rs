@@ -5,12 +5,13 @@ use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::json::Json;
-use crate::outbox::{Kind, lifecycle};
+use crate::order::lifecycle;
+use crate::outbox::Kind;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Change};
 use crate::store::shipment::{self, Shipment, Tracking};
-use crate::tx::Tx;
 
 /// The path parameter with the shipment id.
 pub const SHIPMENT_ID: &str = "shipmentId";

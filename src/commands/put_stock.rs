@@ -7,9 +7,9 @@ use crate::body::{Body, Instant, UnsignedDecimal, Violation, code};
 use crate::db::Timestamp;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Links, Problem};
 use crate::store::stock::{self, MAX_SKU, Put, Quantity};
-use crate::tx::Tx;
 
 /// A SKU and its new on-hand quantity.
 #[derive(Clone, Debug)]

@@ -6,10 +6,9 @@ use crate::body::{Body, Nothing};
 use crate::db;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Links, Problem};
-use crate::store::stock::reservation;
-use crate::store::stock::reservation::{Found, ReservationState};
-use crate::tx::Tx;
+use crate::store::stock::reservation::{self, Found, ReservationState};
 
 /// The reservation to release.
 #[derive(Clone, Debug)]

@@ -11,12 +11,13 @@ use crate::body::{Body, Nothing};
 use crate::connectors::{self, MessageType};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
+use crate::issues::{IssueCode, of_erp};
 use crate::json::Json;
-use crate::outbox::{self, lifecycle};
+use crate::order::lifecycle;
+use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::shop::issues::{IssueCode, of_erp};
 use crate::store::order::{self, Change, OrderRow, Status};
-use crate::tx::Tx;
 
 /// The order to reopen.
 #[derive(Clone, Debug)]

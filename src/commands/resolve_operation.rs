@@ -3,13 +3,13 @@
 
 use super::{Command, Method, Spec};
 use crate::body::{Body, Text, Violation, Violations, code};
+use crate::commands::resolution::{self, Decision};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::json::Json;
 use crate::outbox;
-use crate::outbox::resolution::{self, Decision};
 use crate::problem::Problem;
-use crate::tx::Tx;
 
 /// The operation to resolve, and its outcome.
 #[derive(Clone, Debug)]

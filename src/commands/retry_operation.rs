@@ -5,11 +5,11 @@ use chrono::SubsecRound;
 
 use super::{Command, Method, Spec, check_message_limit};
 use crate::body::{Body, Instant, Text};
+use crate::commands::resolution::{self, Decision};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::resolution::{self, Decision};
+use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Problem};
-use crate::tx::Tx;
 
 /// The operation to retry.
 #[derive(Clone, Debug)]

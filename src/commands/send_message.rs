@@ -5,15 +5,15 @@ use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::{Body, Text};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::json::Json;
-use crate::message::recipient::{self, Recipient};
-use crate::message::template::{self, Facts, Locale, Template};
-use crate::message::{self, Message, Status};
 use crate::money::exact;
 use crate::outbox;
 use crate::problem::{Code, Problem};
+use crate::store::mail::recipient::{self, Recipient};
+use crate::store::mail::template::{self, Facts, Locale, Template};
+use crate::store::mail::{self, Message, Status};
 use crate::store::order;
-use crate::tx::Tx;
 
 /// The message to send.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl Command for SendMessage {
             created_at: tx.now,
             updated_at: tx.now,
         };
-        message::insert(tx.db, &row)?;
+        mail::insert(tx.db, &row)?;
         Ok(CommandOutput {
             status: 201,
             state: Status::Processing.as_str(),

@@ -5,13 +5,13 @@
 
 use super::{Command, Method, Spec, audit};
 use crate::body::{Body, Text, Violation, code};
-use crate::connection::{self, Destination};
 use crate::connectors;
 use crate::connectors::mapping::Source;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
 use crate::problem::Problem;
-use crate::tx::Tx;
+use crate::store::connection::{self, Destination};
 
 /// The relay reads a connection's mappings with every batch of messages.
 const MAX_MAPPINGS: usize = 1_000;

@@ -6,22 +6,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::Command;
-use crate::api_key::cache::{self, KeyCache};
-use crate::api_key::{Principal, UNKNOWN_KEY};
+use crate::commands::key_expiry;
+use crate::commands::limits::{SMALL_BODY, TenantLimits};
 use crate::config::Config;
-use crate::connection;
 use crate::db::{Db, DbError, Pool, Pools};
 use crate::idempotency::fingerprint::{Fingerprint, Intent};
 use crate::idempotency::gate::Gate;
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
+use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, Retention, claim, difference};
 use crate::json::{self, Json};
-use crate::key_expiry;
-use crate::limits::{SMALL_BODY, TenantLimits};
 use crate::problem::{Code, Problem, Storage};
+use crate::store::api_key::cache::{self, KeyCache};
+use crate::store::api_key::{Principal, UNKNOWN_KEY};
+use crate::store::connection;
 use crate::telemetry::trace::{Span, SpanKind, traceparent};
-use crate::tx::Tx;
 
 /// How often a transaction is attempted when it loses a race with a concurrent one.
 const MAX_ATTEMPTS: u32 = 3;

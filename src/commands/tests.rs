@@ -7,7 +7,6 @@ use tempfile::TempDir;
 
 use super::Command;
 use super::create_order::CreateOrder;
-use crate::api_key::internal;
 use crate::config::DatabaseUrl;
 use crate::db::schema::{claims, orders};
 use crate::db::{Db, DbError, migrate};
@@ -15,10 +14,11 @@ use crate::idempotency::fingerprint::tests::stored_by_v0;
 use crate::idempotency::fingerprint::{Fingerprint, Intent};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::{Outcome, StoredResponse};
+use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, Retention, claim};
 use crate::json::parse;
 use crate::on_db;
-use crate::tx::Tx;
+use crate::store::api_key::internal;
 
 const ORDER: &str = r#"{"customerId":"c","items":[{"sku":"A","qty":2}],"currency":"EUR"}"#;
 

@@ -10,13 +10,14 @@ use crate::body::{Body, Text};
 use crate::connectors::{self, MessageType};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
+use crate::issues::of_erp;
 use crate::json::Json;
-use crate::outbox::{self, lifecycle};
+use crate::order::lifecycle;
+use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::shop::issues::of_erp;
 use crate::store::order::{self, Change};
 use crate::store::refund::{self, Refund};
-use crate::tx::Tx;
 
 /// The refund to withdraw.
 #[derive(Clone, Debug)]

@@ -3,15 +3,14 @@
 use actix_web::HttpResponse;
 use model::order::id::ORDER_ID;
 
-use super::cases::{self, Case};
-use super::command;
-use super::queries;
+use super::issues::dead_letter_view::{self, Case};
+use super::issues::retry_safety::RetrySafety;
 use super::request::DeskContext;
-use super::retry_safety::RetrySafety;
+use super::{command, queries};
 use crate::commands::Command;
 use crate::commands::cancel_order::CancelOrder;
 use crate::commands::retry_operation::RetryOperation;
-use crate::outbox::stuck;
+use crate::issues::dead_letters;
 use crate::problem::{Code, Problem};
 
 /// `POST /desk/operations/{operationId}/retry`. A retry that could create a duplicate needs a
@@ -38,9 +37,9 @@ async fn find_case(context: &DeskContext) -> Result<Option<Case>, Problem> {
     let (operation_id, gateways) = (context.parameter().to_owned(), context.gateways());
     let found = context.read(move |db, tenant_id| {
         let Some(order_id) = queries::order_of_operation(db, tenant_id, &operation_id)? else { return Ok(None) };
-        let mut stuck = stuck::of_order(db, tenant_id, &order_id)?;
+        let mut stuck = dead_letters::of_order(db, tenant_id, &order_id)?;
         stuck.retain(|stuck| stuck.operation_id == operation_id);
-        Ok(cases::read(db, tenant_id, stuck, &gateways)?.pop())
+        Ok(dead_letter_view::read(db, tenant_id, stuck, &gateways)?.pop())
     });
     found.await
 }

@@ -6,9 +6,9 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use actix_web::{HttpResponse, web};
 use sha2::{Digest, Sha256};
 
-const STYLE: &str = include_str!("desk.css");
-const SCRIPT: &str = include_str!("desk.js");
-const ICON: &str = include_str!("icon.svg");
+const STYLE: &str = include_str!("assets/desk.css");
+const SCRIPT: &str = include_str!("assets/desk.js");
+const ICON: &str = include_str!("assets/icon.svg");
 
 /// A hash of the assets. It is part of their URLs, so browsers can cache them indefinitely.
 pub static VERSION: LazyLock<String> = LazyLock::new(|| {

@@ -9,7 +9,7 @@ use super::queries::{self, Decided, Entry};
 use super::request::{DeskContext, html};
 use crate::connectors::mapping::Source;
 use crate::db::Cursor;
-use crate::health::ConnectionId;
+use crate::issues::health::ConnectionId;
 use crate::problem::Problem;
 use crate::store::order::excerpt;
 

@@ -5,7 +5,7 @@ use std::fmt;
 use askama::filters::HtmlSafe;
 use rust_decimal::Decimal;
 
-use crate::health::State;
+use crate::issues::health::State;
 use crate::store::order::{Fulfilment, Status};
 
 /// A short status that displays as a `<span>`. It contains no user input.

@@ -4,13 +4,13 @@
 use serde_json::{Map, Value};
 
 use super::request::DeskContext;
-use crate::commands::resolve_delivery::{DELIVERY_ID, ResolveDelivery};
+use crate::commands::resolution::OPERATION_ID;
+use crate::commands::resolve_issue::{DELIVERY_ID, ResolveDelivery};
 use crate::commands::resolve_operation::ResolveOperation;
 use crate::commands::retry_operation::RetryOperation;
 use crate::commands::{Command, CommandRequest};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::StoredResponse;
-use crate::outbox::resolution::OPERATION_ID;
 use crate::problem::{Code, Problem};
 
 /// A JSON object of the non-empty `fields`.

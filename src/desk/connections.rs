@@ -11,14 +11,16 @@ use super::request::{DeskContext, html, redirect};
 use super::{command, remote};
 use crate::commands::Command;
 use crate::commands::pause_connection::PauseConnection;
-use crate::connection::{self, Destination};
+use crate::connectors;
 use crate::db::{Db, DbError};
-use crate::health::{self, ConnectionId, Health, State};
-use crate::inbox::ShopApis;
-use crate::notify::recipients::{self, Channel, Recipient};
+use crate::issues::health::{self, ConnectionId, Health, State};
 use crate::problem::{Code, Problem};
+use crate::store::connection::{self, Destination};
 use crate::store::order::channels;
-use crate::{connectors, outbox, shop};
+use crate::store::shop;
+use crate::workers::inbox::ShopApis;
+use crate::workers::notify::recipients::{self, Channel, Recipient};
+use crate::workers::relay;
 
 #[derive(Template)]
 #[template(path = "connections.html")]
@@ -140,7 +142,7 @@ fn unknown() -> Problem {
 async fn ping(context: &DeskContext, destination: Destination) -> Result<Result<String, String>, Problem> {
     let read = context.read(move |db, tenant_id| Ok((connection::find(db, tenant_id, destination)?, db.now()?)));
     let (connection, now) = read.await?;
-    Ok(remote::call(outbox::ping(&context.state.config, &connection.ok_or_else(unknown)?, now)).await)
+    Ok(remote::call(relay::ping(&context.state.config, &connection.ok_or_else(unknown)?, now)).await)
 }
 
 async fn find_shop(context: &DeskContext, channel: &str) -> Result<shop::Shop, Problem> {

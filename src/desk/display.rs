@@ -6,10 +6,10 @@ use askama::filters::HtmlSafe;
 use chrono::TimeDelta;
 use model::order::Address;
 
-use crate::connection::outcome::Outcome;
 use crate::connectors::MessageType;
 use crate::db;
 use crate::outbox::Kind;
+use crate::store::connection::outcome::Outcome;
 
 /// A timestamp that displays as a `<time>` element in UTC, which `desk.js` converts to local time.
 /// It contains no user input.

@@ -1,7 +1,7 @@
 //! The layout shared by all pages: navigation, user, issue count and flash message.
 
-use crate::api_key::Principal;
 use crate::db;
+use crate::store::api_key::Principal;
 
 /// The data of the page layout.
 pub struct Layout {

@@ -6,12 +6,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use super::queries::{self, Entry};
 use super::remote;
 use super::request::{DeskContext, redirect};
-use crate::connection::{self, Destination};
 use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::problem::{Code, Problem};
-use crate::shop::{self, Shop};
+use crate::store::connection::{self, Destination};
 use crate::store::order;
+use crate::store::shop::{self, Shop};
 
 /// The links of one order.
 #[derive(Clone, Debug, Default)]

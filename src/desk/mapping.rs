@@ -4,20 +4,20 @@
 use actix_web::HttpResponse;
 use askama::Template;
 
-use super::cases::{self, Case};
 use super::command::{self, is_settled, key_for};
 use super::display::counted;
+use super::issues::dead_letter_view::{self, Case};
 use super::layout::{Layout, with_done};
 use super::request::{DeskContext, html, redirect};
 use super::{queries, remote};
 use crate::commands::Command;
 use crate::commands::set_mapping::SetMapping;
-use crate::connection::{self, Destination};
 use crate::connectors::Gateways;
 use crate::connectors::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
 use crate::db::{Db, DbError};
-use crate::outbox::stuck::{self, StuckCursor};
+use crate::issues::dead_letters::{self, StuckCursor};
 use crate::problem::{Code, Problem};
+use crate::store::connection::{self, Destination};
 
 /// Issues per query.
 const BATCH_SIZE: i64 = 500;
@@ -150,10 +150,10 @@ fn stored(db: &mut Db, tenant_id: &str) -> Result<Mappings, DbError> {
 fn waiting_for(db: &mut Db, tenant_id: &str, source: &Source, gateways: &Gateways) -> Result<Vec<Case>, DbError> {
     let (mut waiting, mut after) = (Vec::new(), None);
     loop {
-        let mut batch = stuck::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
+        let mut batch = dead_letters::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
         let Some(last) = batch.last() else { return Ok(waiting) };
         after = Some(StuckCursor { since: last.since, operation_id: last.operation_id.clone() });
         batch.retain(|stuck| stuck.unmapped.as_ref() == Some(source));
-        waiting.extend(cases::read(db, tenant_id, batch, gateways)?);
+        waiting.extend(dead_letter_view::read(db, tenant_id, batch, gateways)?);
     }
 }

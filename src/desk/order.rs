@@ -5,25 +5,25 @@ use askama::Template;
 use model::order::{Address, Order, OrderLine};
 use rust_decimal::Decimal;
 
-use super::cases::{self, Case};
 use super::display::DisplayTime;
+use super::issues::dead_letter_view::{self, Case};
+use super::issues::shop_view::{self, ShopCase};
 use super::layout::Layout;
 use super::links::{Links, Sites};
 use super::queries::{self, Entry};
 use super::request::{DeskContext, ok, render};
-use super::shop_cases::{self, ShopCase};
 use super::timeline::{self, Line};
 use super::totals;
-use crate::connection::{self, Connection, Destination};
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError};
-use crate::history::{self, Event, EventData};
+use crate::issues::{self, dead_letters};
 use crate::money::Currency;
-use crate::outbox::stuck;
+use crate::order::history::{self, Event, EventData};
 use crate::problem::Problem;
-use crate::shop::{OrderKey, issues};
+use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, Fulfilment, OrderRow, Status};
 use crate::store::shipment::{Ledger, Shipment};
+use crate::store::shop::OrderKey;
 
 /// Each issue has three forms, so only the newest are shown. The others appear as these are resolved.
 const MAX_CASES: usize = 50;
@@ -117,10 +117,10 @@ fn read(
     let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some((row, order)) = queries::order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else { return Ok(None) };
-    let mut stuck = stuck::of_order(db, tenant_id, order_id)?;
+    let mut stuck = dead_letters::of_order(db, tenant_id, order_id)?;
     let rest = stuck.split_off(stuck.len().min(MAX_CASES));
     stuck.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
-    let cases = cases::read(db, tenant_id, stuck, gateways)?;
+    let cases = dead_letter_view::read(db, tenant_id, stuck, gateways)?;
     let from_shop = issues::entry_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
 
     let may_be_in_erp = cases.iter().any(|case| case.is_for_erp() && case.safety.may_have_arrived());
@@ -135,7 +135,7 @@ fn read(
         links: Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp),
         headline: headline(&entry, &cases, &events),
         delay: (entry.status == Status::Accepted && cases.is_empty()).then(|| Delay::of(erp)).flatten(),
-        shop_cases: shop_cases::read(db, tenant_id, from_shop.into_iter().collect())?,
+        shop_cases: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
         may_cancel: may_change,
         may_correct: may_change && takes_address && row.erased_at.is_none(),
         totals: totals::of(&order, row.paid_and_refunded()?, is_active),

@@ -16,10 +16,10 @@ use super::links::order_path;
 use super::queries::{self, Entry};
 use super::request::{DeskContext, html, redirect};
 use super::{badge, csv};
-use crate::api::page::parse_timestamp;
+use crate::api::http::page::parse_timestamp;
+use crate::api::search::{self, Filter, Keys};
 use crate::db::{self, Cursor, Db, DbError};
 use crate::problem::{Code, Problem};
-use crate::search::{self, Filter, Keys};
 use crate::store::order::Status;
 
 /// Orders per page.

@@ -11,11 +11,11 @@ use super::display::{DisplayTime, MAX_COUNT, capped_count, span};
 use super::layout::Layout;
 use super::queries;
 use super::request::{DeskContext, html};
-use crate::connection::Destination;
 use crate::db::{self, Db, DbError};
-use crate::health::{self, ConnectionId, Health, State};
+use crate::issues::health::{self, ConnectionId, Health, State};
 use crate::issues::{self, Tally};
 use crate::problem::Problem;
+use crate::store::connection::Destination;
 use crate::store::order::channels;
 
 /// The maximum number of channels that are queried.

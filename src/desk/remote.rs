@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use super::request::DeskContext;
-use crate::connection::{self, Destination};
 use crate::connectors::{Failure, Gateway};
 use crate::problem::Problem;
+use crate::store::connection::{self, Destination};
 
 /// Shorter than the usual timeout of a reverse proxy, so that the operator gets our error message.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -10,13 +10,14 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::display::MAX_COUNT;
 use super::layout::{Layout, with_done};
-use crate::api::trace_id::TraceId;
-use crate::api::{AppState, body, path};
-use crate::api_key::{Principal, session};
+use crate::api::AppState;
+use crate::api::http::trace_id::TraceId;
+use crate::api::http::{body, path};
 use crate::connectors::Gateways;
 use crate::db::{Db, DbError};
 use crate::issues;
 use crate::problem::{Code, Problem};
+use crate::store::api_key::{Principal, session};
 
 /// The scopes needed to view the desk. Each command checks its own scope in addition.
 const SCOPES: [&str; 2] = ["orders:read", "operations:read"];

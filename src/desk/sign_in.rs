@@ -6,10 +6,10 @@ use askama::Template;
 
 use super::request::{desk_path, finish, html, is_local, read_form, redirect, require_view_scopes, set_cookie, token};
 use crate::api::AppState;
-use crate::api::trace_id::TraceId;
-use crate::api_key::{self, session};
+use crate::api::http::trace_id::TraceId;
 use crate::db::DbError;
 use crate::problem::Problem;
+use crate::store::api_key::{self, session};
 
 /// The maximum bytes of an unauthenticated form: enough for a key and a redirect target.
 const MAX_FORM: usize = 4 * 1024;

@@ -1,12 +1,12 @@
 //! An order's history, formatted for display.
 
 use super::display::{DisplayTime, command, decision, outcome, span, subject};
-use crate::connection::outcome::Outcome;
 use crate::db;
-use crate::history::{Event, EventData};
 use crate::money::Currency;
+use crate::order::history::{Event, EventData};
 use crate::outbox::Kind;
 use crate::problem::Code;
+use crate::store::connection::outcome::Outcome;
 
 /// An entry of the timeline.
 pub struct Line {

@@ -4,9 +4,9 @@ use diesel::prelude::*;
 use diesel::sql_types;
 
 use super::message::Leased;
-use crate::connection::outcome::{self, Failure, MAX_DETAIL, Outcome, Receipt};
 use crate::db::schema::{attempts, outbox};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
+use crate::store::connection::outcome::{self, Failure, MAX_DETAIL, Outcome, Receipt};
 use crate::{on_db, text_enum};
 
 /// How many attempts are kept per message.
@@ -46,16 +46,16 @@ pub struct Attempt {
 /// How an attempt ended.
 #[derive(AsChangeset, Debug, PartialEq, Eq)]
 #[diesel(table_name = attempts, treat_none_as_null = true)]
-pub(super) struct Ending {
-    pub(super) outcome: Outcome,
-    pub(super) code: Option<AttemptCode>,
-    pub(super) detail: String,
+pub(crate) struct Ending {
+    pub(crate) outcome: Outcome,
+    pub(crate) code: Option<AttemptCode>,
+    pub(crate) detail: String,
     /// The source whose mapping is missing, in its stored form.
-    pub(super) unmapped: Option<String>,
+    pub(crate) unmapped: Option<String>,
 }
 
 impl Ending {
-    pub(super) fn of(result: &Result<Receipt, Failure>, code: Option<AttemptCode>) -> Ending {
+    pub(crate) fn of(result: &Result<Receipt, Failure>, code: Option<AttemptCode>) -> Ending {
         let detail = outcome::detail(result).chars().take(MAX_DETAIL).collect();
         let unmapped = match result {
             Err(Failure::Unmapped { missing, .. }) => Some(missing.to_string()),
@@ -66,7 +66,7 @@ impl Ending {
 }
 
 /// Inserts an attempt for each message. The caller has already incremented `outbox.attempts`.
-pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: Timestamp) -> Result<(), DbError> {
+pub(crate) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: Timestamp) -> Result<(), DbError> {
     let now = now.into_sql::<sql_types::Timestamp>();
     on_db!(db, conn => Unprepared(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -85,7 +85,7 @@ pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: T
 }
 
 /// Ends the running attempt of each message.
-pub(super) fn end(
+pub(crate) fn end(
     db: &mut Db,
     tenant_id: &str,
     message_ids: &[String],
@@ -105,21 +105,21 @@ pub(super) fn end(
 }
 
 /// Whether another relay has marked this attempt as [`AttemptCode::TakenOver`].
-pub(super) fn is_taken_over(db: &mut Db, leased: &Leased) -> Result<bool, DbError> {
+pub(crate) fn is_taken_over(db: &mut Db, leased: &Leased) -> Result<bool, DbError> {
     let attempt = attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number));
     let taken_over = attempt.filter(attempts::code.eq(AttemptCode::TakenOver));
     Ok(on_db!(db, conn => taken_over.count().get_result::<i64>(conn))? == 1)
 }
 
 /// Replaces the unknown outcome that another relay recorded for this attempt.
-pub(super) fn correct(db: &mut Db, leased: &Leased, ending: &Ending) -> Result<(), DbError> {
+pub(crate) fn correct(db: &mut Db, leased: &Leased, ending: &Ending) -> Result<(), DbError> {
     let attempt = attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number));
     on_db!(db, conn => diesel::update(attempt).set(ending).execute(conn))?;
     Ok(())
 }
 
 /// When a lookup first found nothing since the message's outcome became unknown.
-pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<Timestamp>, DbError> {
+pub(crate) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<Timestamp>, DbError> {
     let Some(unknown_since) = leased.unknown_since else { return Ok(None) };
     // The end of the attempt counts, because the lookup may have hung in a frozen ERP.
     let times: Vec<Option<Timestamp>> = on_db!(db, conn => attempts::table
@@ -133,7 +133,7 @@ pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<Tim
 
 /// Deletes a message's oldest attempts. A misconfigured connection is retried without limit, and
 /// would otherwise fill the disk.
-pub(super) fn prune(db: &mut Db, leased: &Leased) -> Result<(), DbError> {
+pub(crate) fn prune(db: &mut Db, leased: &Leased) -> Result<(), DbError> {
     if leased.number > KEPT {
         on_db!(db, conn => diesel::delete(attempts::table
             .filter(attempts::tenant_id.eq(&leased.tenant_id))

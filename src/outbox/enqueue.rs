@@ -10,17 +10,16 @@ use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
 use crate::body::Body;
-use crate::connection::Destination;
 use crate::connectors::MessageType;
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
-use crate::idempotency::operation;
-use crate::idempotency::{RequestContext, Retention};
+use crate::idempotency::tx::Tx;
+use crate::idempotency::{RequestContext, Retention, operation};
 use crate::json::Json;
 use crate::on_db;
+use crate::store::connection::Destination;
 use crate::store::order::{self, FIRST_VERSION, OrderRow, Status, reference};
 use crate::telemetry::trace::traceparent;
-use crate::tx::Tx;
 
 /// The command that causes a message.
 #[derive(Clone, Copy, Debug)]

@@ -7,13 +7,13 @@ use diesel::deserialize::FromSqlRow;
 use diesel::expression::AsExpression;
 use diesel::sql_types::Text;
 
-use crate::connection::Destination;
 use crate::connectors::MessageType;
 use crate::db::Timestamp;
+use crate::store::connection::Destination;
 use crate::{text_column, text_enum};
 
 /// The predicate of the partial index `outbox_by_due`. A query must repeat it to use the index.
-pub(super) const PENDING: &str = "outbox.state IN ('waiting', 'leased')";
+pub(crate) const PENDING: &str = "outbox.state IN ('waiting', 'leased')";
 
 text_enum! {
     /// The state of a message.
@@ -184,26 +184,26 @@ pub struct Leased {
     /// When the connection was last configured. Identifies the settings that the attempt uses.
     pub connection_created_at: Timestamp,
     /// The fencing token. Only its holder can record the attempt.
-    pub(super) token: String,
+    pub(crate) token: String,
 }
 
 impl Leased {
     /// The end of a settle window that began at `start`. A later stall of the destination restarts
     /// the window, because a frozen server may still hold the earlier request.
-    pub(super) fn settle_window_end(&self, start: Timestamp, window: Duration) -> Timestamp {
+    pub(crate) fn settle_window_end(&self, start: Timestamp, window: Duration) -> Timestamp {
         start.max(self.stalled_at.unwrap_or(start)) + window
     }
 
     /// The time after which no earlier request is expected to arrive. Without an unknown outcome,
     /// only a restore can have hidden such a request.
-    pub(super) fn settled_at(&self, window: Duration) -> Option<Timestamp> {
+    pub(crate) fn settled_at(&self, window: Duration) -> Option<Timestamp> {
         let Some(unknown_since) = self.unknown_since else { return self.restored_at };
         Some(self.settle_window_end(self.not_found_since.unwrap_or(unknown_since), window))
     }
 
     /// The first attempt of an order export.
     #[cfg(test)]
-    pub(super) fn example() -> Leased {
+    pub(crate) fn example() -> Leased {
         Leased {
             tenant_id: "acme".to_owned(),
             message_id: "msg_1".to_owned(),

@@ -11,16 +11,16 @@ use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
 use super::message::State;
-use crate::connection::outcome::Outcome;
-use crate::connection::{self, Destination};
 use crate::connectors::{self, MessageType};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::on_db;
+use crate::store::connection::outcome::Outcome;
+use crate::store::connection::{self, Destination};
 use crate::store::order::Status;
 
 /// How long a blocked message is postponed.
-pub(super) const POSTPONED_FOR: Duration = Duration::from_mins(5);
+pub(crate) const POSTPONED_FOR: Duration = Duration::from_mins(5);
 
 /// A message that is not final.
 #[derive(Clone, Debug, Queryable, Selectable)]
@@ -44,7 +44,7 @@ impl OpenMessage {
 }
 
 /// The ids of the messages of these orders that may be sent to this destination now.
-pub(super) fn next(
+pub(crate) fn next(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
@@ -113,7 +113,7 @@ fn active_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec
 }
 
 /// Postpones messages that have to wait for an earlier one.
-pub(super) fn postpone(
+pub(crate) fn postpone(
     db: &mut Db,
     tenant_id: &str,
     message_ids: &[String],

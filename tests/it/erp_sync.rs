@@ -1,9 +1,9 @@
 //! Polling an ERP, against a fake that replays the responses of a real Odoo 19.
 //! `tests/e2e/tryton/poll.rs` polls a real Tryton.
 
-use order_service::connection::{Connection, Destination};
 use order_service::db::{Db, Pools, Timestamp};
-use order_service::erp_sync::ErpPoller;
+use order_service::store::connection::{Connection, Destination};
+use order_service::workers::erp_sync::ErpPoller;
 use serde_json::{Value, json};
 
 use support::http::Caller;

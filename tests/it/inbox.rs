@@ -1,5 +1,5 @@
 //! The inbox, from webhook to command, with what a real WooCommerce sent. The decision table itself
-//! is tested without a database in `src/inbox/plan/tests.rs`.
+//! is tested without a database in `src/workers/inbox/plan/tests.rs`.
 
 mod after_export;
 mod any_order;
@@ -24,9 +24,10 @@ mod webhooks;
 
 use std::time::Duration;
 
+use order_service;
 use order_service::db::LOCK_WAIT;
-use order_service::shop::issues::{Resolution, ShopEntry};
-use order_service::shop::{self, retention};
+use order_service::issues::{Resolution, ShopEntry};
+use order_service::store::shop::retention;
 use serde_json::{Value, json};
 
 use crate::retention::connect;
@@ -59,7 +60,8 @@ fn has_only(world: &World, code: &str) -> bool {
 
 /// The texts of all open issues.
 fn text(world: &World) -> String {
-    let entries = shop::issues::list(&mut connect(world.database()), TENANT, None, 100).expect("the database works");
+    let entries = order_service::issues::stored::list(&mut connect(world.database()), TENANT, None, 100)
+        .expect("the database works");
     let text = entries.iter().map(ShopEntry::text).collect::<Vec<_>>().join("\n");
     println!("{text}");
     text
@@ -71,7 +73,7 @@ fn resolve(world: &World, condition: &str, resolution: Resolution) {
     for row in world.rows(&format!("SELECT issue_id FROM issues WHERE state = 'open' AND {condition}")) {
         let issue_id = row["issue_id"].as_str().expect("an id");
         db.transaction(LOCK_WAIT, |db| {
-            shop::issues::resolve(db, TENANT, issue_id, resolution, Duration::from_hours(1))
+            order_service::issues::resolve(db, TENANT, issue_id, resolution, Duration::from_hours(1))
         })
         .expect("the database works");
     }
@@ -93,6 +95,6 @@ fn expire(world: &World) {
 
 /// The value of a metric.
 fn figure(world: &World, name: &str) -> Option<i64> {
-    let readings = order_service::collector::read(&mut connect(world.database())).expect("the database works");
+    let readings = order_service::workers::collector::read(&mut connect(world.database())).expect("the database works");
     readings.iter().find(|reading| reading.gauge.name == name).map(|reading| reading.value)
 }

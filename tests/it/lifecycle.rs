@@ -12,10 +12,10 @@ use model::body::Body;
 use model::money::Currency;
 use model::order::Order;
 use order_service::db::Timestamp;
-use order_service::erp_sync::plan as erp;
-use order_service::inbox::plan::{self as inbox, OurOrder, ShopFacts};
 use order_service::store::order::{CancelledBy, Fulfilment, Status};
 use order_service::store::shipment::Ledger;
+use order_service::workers::erp_sync::plan as erp;
+use order_service::workers::inbox::plan::{self as inbox, OurOrder, ShopFacts};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use order_service::db::{Db, Pools};
-use order_service::notify::Notifier;
-use order_service::notify::recipients::{self, Channel};
+use order_service::workers::notify::Notifier;
+use order_service::workers::notify::recipients::{self, Channel};
 use serde_json::Value;
 
 use support::erp::{FakeErp, Request, Step, http_response};

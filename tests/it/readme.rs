@@ -120,7 +120,7 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
 
 #[test]
 fn readme_shows_the_real_transaction() {
-    let function = between(include_str!("../../src/idempotency.rs"), "pub fn run", "\n}\n");
+    let function = between(include_str!("../../src/idempotency/mod.rs"), "pub fn run", "\n}\n");
     let (_, body) = function.split_once("{\n").expect("the function has a body");
     let source: Vec<&str> = body.lines().map(|line| line.strip_prefix("    ").unwrap_or(line)).collect();
     let shown: Vec<&str> = between(README, "```rust\n", "```").lines().collect();

@@ -3,7 +3,7 @@
 
 use chrono::DateTime;
 use order_service::db::Db;
-use order_service::retention::{Batch, Sweep};
+use order_service::workers::retention::{Batch, Sweep};
 use serde_json::{Value, json};
 
 use support::database::{Database, Dialect};

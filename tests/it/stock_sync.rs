@@ -9,9 +9,9 @@ use std::process::Output;
 use std::time::Duration;
 
 use order_service::config::Config;
-use order_service::connection::Destination;
 use order_service::db::Pools;
-use order_service::stock_sync::StockSyncer;
+use order_service::store::connection::Destination;
+use order_service::workers::stock_sync::StockSyncer;
 use serde_json::Value;
 
 use fakes::{Store, Warehouse};

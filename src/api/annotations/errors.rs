@@ -11,7 +11,7 @@ use utoipa::openapi::{Components, ContentBuilder, Ref, RefOr, Response, Response
 use super::examples::{KEY, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TRACE_ID};
 use super::headers::ResponseHeader;
 use super::schemas::{Schemas, integer, links, object, one_of, operation_id, text};
-use crate::api::error::PROBLEM_JSON;
+use crate::api::http::error::PROBLEM_JSON;
 use crate::body::{Violation, code};
 use crate::problem::{CATALOGUE, Code, Links, Problem, Storage};
 

@@ -8,12 +8,12 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::annotations::schemas::{SchemaFn, one_of, one_of_or_null};
-use crate::connection::outcome::Outcome;
-use crate::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::outbox::State;
 use crate::outbox::attempt::{self, Attempt};
+use crate::store::connection::outcome::Outcome;
+use crate::store::connection::{self, Destination};
 use crate::{on_db, text_enum};
 
 text_enum! {

@@ -3,8 +3,8 @@
 use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
-use order_service::connection::{Connection, Destination};
 use order_service::connectors::{Driver, driver, drivers};
+use order_service::store::connection::{Connection, Destination};
 
 use crate::cli::CliError;
 use crate::cli::connection::reject_unsupported;

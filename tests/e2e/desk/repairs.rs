@@ -1,6 +1,6 @@
 //! What a clerk repairs without a shell, and what a read-only key cannot.
 
-use order_service::connection::{Connection, Destination};
+use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use super::browser::{Browser, browse};

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use model::body::Body;
-use order_service::connection::Connection;
 use order_service::connectors::{self, Failure, Gateway, Gateways, MessageType, Outgoing};
+use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 
 use super::server::Odoo;

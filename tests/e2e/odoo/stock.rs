@@ -1,8 +1,8 @@
 //! The stock figures of a real Odoo.
 
 use connector::stock::{Figure, Figures};
-use order_service::connection::Connection;
 use order_service::connectors::{Failure, Gateways};
+use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 
 use super::tenant::{Tenant, connection, secrets};

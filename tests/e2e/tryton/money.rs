@@ -1,8 +1,8 @@
 //! Amounts of typical orders. The sale and its posted invoice match the shop's total, and the
 //! posted credit notes its refunds, to the cent.
 
-use order_service::connection::Connection;
 use order_service::connectors::Target;
+use order_service::store::connection::Connection;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use connector::stock::{Figure, Figures};
-use order_service::connection::Connection;
 use order_service::connectors::{Failure, Gateways, Target};
+use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 
 use super::server::Tryton;

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use order_service::config::{Config, Secrets};
-use order_service::connection::{Connection, Destination};
 use order_service::connectors::Target;
+use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use super::server::Tryton;

@@ -1,8 +1,8 @@
 //! Authentication and scopes are checked on every request, including replays, and idempotency keys
 //! are scoped to a tenant and a client.
 
-use order_service::api_key;
 use order_service::db::Db;
+use order_service::store::api_key;
 use serde_json::{Value, json};
 
 use support::database::Database;

@@ -5,8 +5,8 @@ mod plans;
 
 use std::time::Duration;
 
-use order_service::collector;
 use order_service::telemetry::metrics::{Metrics, PoolConnections};
+use order_service::workers::collector;
 use serde_json::json;
 
 use crate::retention::{self, DAY, clock_plus, connect};

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use order_service::api_key;
 use order_service::commands::cancelled_at_erp::CancelledAtErp;
 use order_service::commands::{CommandRequest, Service};
 use order_service::db::{Db, Pools};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
+use order_service::store::api_key;
 use reqwest::Method;
 use serde_json::json;
 

@@ -6,9 +6,9 @@ pub mod recipes;
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use order_service::api_key::SCOPES;
 use order_service::commands::{SPECS, Spec};
 use order_service::idempotency::claim::operation_id;
+use order_service::store::api_key::SCOPES;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -14,9 +14,9 @@ use order_service::db::Db;
 use order_service::idempotency::fingerprint::{Fingerprint, Intent};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
+use order_service::idempotency::tx::Tx;
 use order_service::idempotency::{self, RequestContext, Retention, claim};
 use order_service::json;
-use order_service::tx::Tx;
 
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
 use crate::retention::{DAY, connect, seed};

@@ -1,12 +1,12 @@
 //! `Service::submit` works without HTTP.
 
-use order_service::api_key::{self, Principal};
 use order_service::commands::create_order::CreateOrder;
 use order_service::commands::{CommandRequest, Service};
 use order_service::db::{Db, Pools};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::problem::{Code, Problem};
+use order_service::store::api_key::{self, Principal};
 use std::time::Duration;
 
 use support::database::{Database, Dialect};

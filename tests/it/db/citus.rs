@@ -7,7 +7,7 @@ use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
 use order_service::db::{Db, migrate};
-use order_service::outbox::due;
+use order_service::workers::relay::due;
 use serde_json::{Value, json};
 
 use crate::retention::plans::statements_of;

@@ -1,10 +1,11 @@
 //! Planner statistics: a migration writes fixed ones for SQLite, and tunes autovacuum on
 //! PostgreSQL. Like the service, these tests never run `ANALYZE`.
 
+use order_service::api::search::{self, Filter};
 use order_service::db::{Db, migrate};
-use order_service::search::{self, Filter};
-use order_service::shop::{OrderKey, events, issues};
+use order_service::issues;
 use order_service::store::shipment;
+use order_service::store::shop::{OrderKey, events};
 
 use crate::retention::plans::{plan, statements_of};
 use support::database::Database;
@@ -42,7 +43,7 @@ fn small_lookups_do_not_scan_the_tenant() {
     let (ids, name) = (["a", "b", "c", "d"], Some("nobody".to_owned()));
     by("(tenant_id=? AND order_id=?)", &|db| drop(shipment::of_orders(db, "acme", &ids)));
     by("COVERING INDEX outbox_by_due", &|db| drop(order_service::outbox::backlog(db)));
-    by("issues_open", &|db| drop(issues::oldest(db, "acme", 1_000)));
+    by("issues_open", &|db| drop(issues::stored::oldest(db, "acme", 1_000)));
     let key = OrderKey::new("acme", "shop", "1");
     by("issues_of_order", &|db| drop(issues::of_order(db, &key)));
     by("inbox_events_of_order", &|db| drop(events::first_pending(db, &key)));

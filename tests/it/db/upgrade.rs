@@ -2,7 +2,7 @@
 //! after the migrations, and this version keeps serving while a newer one adds to the schema.
 
 use order_service::db::{Db, migrate};
-use order_service::outbox::stuck;
+use order_service::issues::dead_letters;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -155,7 +155,7 @@ fn stored_sentences_become_codes() {
         assert_eq!(counts, [5, 1]);
 
         let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
-        let issues = ["acme", "globex"].map(|tenant| stuck::list(&mut db, tenant, None, 100).expect("a list"));
+        let issues = ["acme", "globex"].map(|tenant| dead_letters::list(&mut db, tenant, None, 100).expect("a list"));
         let mut codes: Vec<String> =
             issues.concat().iter().map(|issue| format!("{} {}", issue.code(), issue.kind.as_str())).collect();
         codes.sort();

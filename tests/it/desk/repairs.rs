@@ -10,7 +10,7 @@ use support::odoo::{FakeOdoo, OPTIONS};
 use support::relay::{FAST, ManualRelay, SECRET, create, end_settle_window, order, remote, set, shop_with};
 use support::world::{TENANT, World, on_both_databases};
 
-use order_service::connection::{Connection, Destination};
+use order_service::store::connection::{Connection, Destination};
 
 const ALL_SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use order_service::config::{Config, Secrets};
-use order_service::connection::{Connection, Destination};
+use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Step};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use order_service::config::Secrets;
-use order_service::connection::{Connection, Destination, NO_ERP};
 use order_service::connectors::{Failure, Gateway, Gateways, MessageType, drivers};
+use order_service::store::connection::{Connection, Destination, NO_ERP};
 use serde_json::json;
 
 use support::conformance::{Trial, check_conformance, check_payment_notes, check_payments_after_restore};

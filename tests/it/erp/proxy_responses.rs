@@ -5,7 +5,7 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::thread::JoinHandle;
 
-use order_service::connection::Destination;
+use order_service::store::connection::Destination;
 use serde_json::json;
 
 use support::erp::{FakeErp, Request, Step, http_response, read};

@@ -7,7 +7,7 @@ use order_service::connectors::{
     Failure, Gateway, Listed, Listing, MessageType, Outgoing, Pending, Receipt, Verification,
 };
 use order_service::db::{self, Pool};
-use order_service::reconcile::{Difference, Event, Finding, Reconciler, Summary};
+use order_service::workers::reconcile::{Difference, Event, Finding, Reconciler, Summary};
 use serde_json::{Value, json};
 
 use crate::outbox::stuck::list;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use connector::outcome::FailureKind;
 use order_service::config::Secrets;
-use order_service::connection::{Connection, Destination};
 use order_service::connectors::{Failure, Gateway, Gateways, MessageType, Outgoing};
+use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use support::http::Caller;

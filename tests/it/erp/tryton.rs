@@ -3,9 +3,9 @@
 
 use model::order::Order;
 use order_service::body::Body;
-use order_service::connection::Connection;
 use order_service::connectors::{Failure, Gateway, Listing, MessageType, Receipt};
 use order_service::json::parse;
+use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 
 use super::sales::{self, delivery, name_of, small, submit_order};

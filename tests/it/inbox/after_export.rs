@@ -1,6 +1,6 @@
 //! An order's life after its export: holding, reopening, amending, and what the shop is told.
 
-use order_service::connection::{Connection, Destination};
+use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use super::out_of_order::at;

@@ -1,6 +1,6 @@
 //! An order is one entry in the list of issues. The entry says what to do, and ends with its cause.
 
-use order_service::shop::issues::Resolution;
+use order_service::issues::Resolution;
 use serde_json::{Value, json};
 
 use super::{close_all, codes, expire, figure, has, has_only, orders, resolve, text};

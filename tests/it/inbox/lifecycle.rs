@@ -1,7 +1,7 @@
 //! What each step in the life of a shop's order leads to.
 
 use chrono::DateTime;
-use order_service::shop::issues::Resolution;
+use order_service::issues::Resolution;
 use serde_json::{Value, json};
 
 use super::out_of_order::at;

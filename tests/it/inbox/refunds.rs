@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use order_service::shop::{self, issues};
+use order_service::issues;
+use order_service::store::shop;
 use serde_json::{Value, json};
 
 use super::issues::{order, send};

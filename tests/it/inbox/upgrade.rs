@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use order_service::db::LOCK_WAIT;
-use order_service::inbox::save_shop;
-use order_service::shop::{self, retention};
+use order_service::store::shop::{self, retention};
+use order_service::workers::inbox::save_shop;
 use serde_json::{Value, json};
 
 use super::poll::{Api, KEY};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use order_service::db::Pool;
-use order_service::shop;
+use order_service::store::shop;
 use serde_json::json;
 
 use super::poll::{Api, connect, is_polled_soon};

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use order_service::config::Secrets;
-use order_service::connection::outcome::{Failure, Outcome, Receipt};
-use order_service::connection::{Connection, Destination};
 use order_service::connectors::{Email, Mailer, Mailers};
+use order_service::store::connection::outcome::{Failure, Outcome, Receipt};
+use order_service::store::connection::{Connection, Destination};
 use serde_json::json;
 
 use super::{ask, order, shop_with_mail, stands};

@@ -15,7 +15,7 @@ use support::orders::with;
 use support::relay::{ManualRelay, connect as connect_erp};
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
-use order_service::search::{self, Keys};
+use order_service::api::search::{self, Keys};
 
 /// An order as a shop sends it, with this number in all its names.
 fn order(number: u32) -> Value {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use order_service::db::Db;
-use order_service::outbox::lease::LeasePolicy;
+use order_service::workers::relay::lease::LeasePolicy;
 use serde_json::json;
 
 use support::erp::{FakeErp, Step};

@@ -1,6 +1,6 @@
 //! The ERP is up, but crashes on some messages. The others are still delivered.
 
-use order_service::connection::{Connection, Destination};
+use order_service::store::connection::{Connection, Destination};
 use serde_json::json;
 
 use support::http::Caller;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use order_service::connection::outcome::Failure;
 use order_service::db::Db;
-use order_service::outbox::lease::LeasePolicy;
-use order_service::outbox::{Plan, State, record};
+use order_service::outbox::State;
+use order_service::store::connection::outcome::Failure;
+use order_service::workers::relay::lease::LeasePolicy;
+use order_service::workers::relay::{Plan, record};
 use serde_json::json;
 use tokio::net::TcpListener;
 

@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 
 use order_service::db::Db;
-use order_service::reconcile::restored;
+use order_service::workers::reconcile::restored;
 use proptest::prelude::*;
 use proptest::test_runner::{TestCaseError, TestError};
 use reqwest::Method;

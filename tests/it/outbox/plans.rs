@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use order_service::db::Db;
-use order_service::outbox::due;
-use order_service::outbox::lease::LeasePolicy;
+use order_service::workers::relay::due;
+use order_service::workers::relay::lease::LeasePolicy;
 
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};

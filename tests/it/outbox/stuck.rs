@@ -1,7 +1,6 @@
 //! The list of dead letters and rejected orders: `GET /v1/stuck`.
 
-use order_service::issues::{self, Tally};
-use order_service::outbox::stuck;
+use order_service::issues::{self, Tally, dead_letters};
 use serde_json::{Value, json};
 
 use super::plans::assert_by_index;
@@ -81,7 +80,7 @@ on_both_databases! {
         let oldest = made.pop().expect("there are five");
         let mut db = connect(world.database());
         let Tally { count, oldest: since } = issues::tally(&mut db, "acme", 100).expect("it works");
-        let last = stuck::list(&mut db, "acme", None, 10).expect("it works").pop().expect("there are five");
+        let last = dead_letters::list(&mut db, "acme", None, 10).expect("it works").pop().expect("there are five");
         assert_eq!((count, since, last.order_id), (5, Some(last.since), oldest));
         assert_eq!(issues::tally(&mut db, "other", 100).expect("it works"), Tally::default());
         assert_eq!(issues::tally(&mut db, "acme", 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
@@ -116,7 +115,7 @@ on_both_databases! {
         }
         let sent = statements_of(world.database(), |db| {
             issues::tally(db, "acme", 100).expect("it works");
-            assert_eq!(stuck::list(db, "acme", None, 10).expect("it works").len(), 2);
+            assert_eq!(dead_letters::list(db, "acme", None, 10).expect("it works").len(), 2);
         });
         for (table, index) in [("operations", "operations_unresolved"), ("orders", "orders_refused")] {
             let searches: Vec<&String> = sent.iter().filter(|sql| sql.contains(&format!("{table}.status"))).collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use order_service::db::Db;
-use order_service::outbox::lease::LeasePolicy;
+use order_service::workers::relay::lease::LeasePolicy;
 use serde_json::json;
 use support::database::Dialect;
 

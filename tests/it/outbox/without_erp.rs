@@ -1,12 +1,11 @@
 //! Tenants with no connection yet, with no ERP, or with a changed ERP.
 
 use actix_web::rt;
-use order_service::connection::{Connection, Destination};
+use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use super::stuck::list;
-use crate::retention::clock_plus;
-use crate::retention::{FORGOTTEN, age, sweep};
+use crate::retention::{FORGOTTEN, age, clock_plus, sweep};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use diesel::Connection;
 use diesel::connection::InstrumentationEvent;
 use order_service::db::Db;
-use order_service::retention::Sweep;
+use order_service::workers::retention::Sweep;
 
 use super::{DAY, clock_plus, connect, seed};
 use support::database::{Database, Dialect};

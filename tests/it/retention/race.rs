@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use order_service::retention::{Batch, Step, Sweep};
+use order_service::workers::retention::{Batch, Step, Sweep};
 use serde_json::Value;
 
 use crate::retention::{DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed};

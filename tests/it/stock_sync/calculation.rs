@@ -1,7 +1,7 @@
 //! The pure functions of a round, as tables.
 
 use connector::stock::{Figure, Product, ProductId, ShopStock};
-use order_service::stock_sync::plan::{Facts, Unknown, delta, plan};
+use order_service::workers::stock_sync::plan::{Facts, Unknown, delta, plan};
 use rust_decimal::Decimal;
 
 fn product(id: i64, sku: &str, stock: ShopStock) -> Product {

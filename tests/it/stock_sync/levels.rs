@@ -1,7 +1,7 @@
 //! The stock model in the API: an ERP's figure, what is pending, and the list of changes.
 
 use order_service::db::{self, Db};
-use order_service::shop::stock_syncs;
+use order_service::store::shop::stock_syncs;
 use reqwest::Method;
 use serde_json::{Value, json};
 

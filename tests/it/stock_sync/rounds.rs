@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Barrier};
 
-use order_service::collector;
 use order_service::db::Db;
+use order_service::workers::collector;
 use serde_json::{Value, json};
 
 use super::fakes::{ERP_STOCK, ORDERS, Store, WRITE};

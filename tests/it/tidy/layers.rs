@@ -3,74 +3,31 @@
 use super::source::{Mention, Source};
 use super::{Rule, Scope, Violation};
 
-/// The layer of each module. A module may use only itself and modules of lower layers.
-const LAYERS: &[(&str, u8)] = &[
-    ("main", 18),
-    ("cli", 17),
-    ("app", 16),
-    // Shares the API's state and request handling.
-    ("desk", 15),
-    // Has the inbox catch up with a shop.
-    ("stock_sync", 15),
-    ("api", 14),
-    ("inbox", 14),
-    ("erp_sync", 14),
-    ("notify", 14),
-    ("retention", 14),
-    ("collector", 14),
-    // Tries the keys of every command.
-    ("search", 13),
-    ("commands", 12),
-    ("reconcile", 11),
-    // Key expiry and erasure both use the outbox and idempotency.
-    ("key_expiry", 11),
-    ("erase", 11),
-    // Read models of the API and the desk.
-    ("health", 11),
-    ("history", 11),
-    ("issues", 11),
-    // Finishing a message also completes its operation.
-    ("outbox", 10),
-    ("tx", 9),
-    ("idempotency", 8),
-    ("connectors", 7),
-    ("shop", 7),
-    ("connection", 6),
-    ("store", 5),
-    ("message", 5),
-    ("api_key", 4),
-    ("limits", 4),
-    ("db", 3),
-    ("telemetry", 3),
-    ("config", 2),
-    ("worker", 2),
-    ("precondition", 2),
-    ("problem", 1),
+/// A module may use only itself and those after it, so there are no cycles.
+const LAYERS: &[&str] = &[
+    "main",
+    "cli",
+    "app",
+    "desk",
+    "api",
+    "workers",
+    "commands",
+    "order",
+    "issues",
+    "outbox",
+    "connectors",
+    "idempotency",
+    "store",
+    "db",
+    "telemetry",
+    "config",
+    "problem",
 ];
 
 const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
 /// The modules that may use Diesel. There is no repository layer: a read handler has its own query.
-const STORAGE: &[&str] = &[
-    "db",
-    "api_key",
-    "shop",
-    "store",
-    "message",
-    "connection",
-    "idempotency",
-    "outbox",
-    "reconcile",
-    "key_expiry",
-    "erase",
-    "history",
-    "search",
-    "commands",
-    "desk",
-    "api",
-    "notify",
-    "retention",
-    "collector",
-];
+const STORAGE: &[&str] =
+    &["desk", "api", "workers", "commands", "order", "issues", "outbox", "idempotency", "store", "db"];
 
 /// Crates by name prefix, and the modules that may use them.
 const CRATES: &[(&str, &[&str])] = &[
@@ -79,7 +36,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("odoo", &["connectors"]),
     ("tryton", &["connectors"]),
     ("smtp", &["connectors"]),
-    ("minijinja", &["message"]),
+    ("minijinja", &["store"]),
     ("askama", &["desk"]),
     ("diesel", STORAGE),
     ("r2d2", STORAGE),
@@ -93,17 +50,18 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Service,
         check: upward_uses,
         bad: &[
-            ("src/db.rs", "use crate::idempotency::claim;"),
+            ("src/db/mod.rs", "use crate::idempotency::claim;"),
             ("src/problem.rs", "use crate::db;"),
-            ("src/outbox/relay.rs", "use crate::{db::Db, api::body};"),
+            ("src/workers/relay.rs", "use crate::{db::Db, api::body};"),
             ("src/store/line.rs", "fn f() { super::super::outbox::append(); }"),
-            ("src/outbox.rs", "stamp!(db, { crate::commands::run() });"),
+            ("src/store/mod.rs", "use super::outbox;"),
+            ("src/outbox/mod.rs", "stamp!(db, { crate::commands::run() });"),
             ("src/somewhere.rs", "fn f() {}"),
-            ("src/api.rs", "use crate::Db;"),
+            ("src/api/mod.rs", "use crate::Db;"),
         ],
         good: &[
-            ("src/idempotency/claim.rs", "use crate::db::Db; use super::key; use crate::{json, order};"),
-            ("src/store.rs", "use crate::money::Amount; mod line { use super::super::json; }"),
+            ("src/idempotency/claim.rs", "use crate::db::Db; use super::key; use crate::{json, store};"),
+            ("src/store/mod.rs", "use crate::money::Amount; mod line { use super::super::json; }"),
             ("src/main.rs", "use order_service::app::App;"),
         ],
     },
@@ -115,7 +73,7 @@ pub const RULES: &[Rule] = &[
             ("src/commands/order.rs", "use actix_web::web;"),
             ("src/problem.rs", "#[derive(utoipa::ToSchema)] struct A;"),
             ("crates/odoo/src/lib.rs", "use diesel::prelude::*;"),
-            ("src/outbox/relay.rs", "use odoo::OdooDriver;"),
+            ("src/workers/relay.rs", "use odoo::OdooDriver;"),
         ],
         good: &[
             ("src/api/orders.rs", "use actix_web::web;"),
@@ -135,8 +93,8 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn layer(module: &str) -> Option<u8> {
-    LAYERS.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer)
+fn layer(module: &str) -> Option<usize> {
+    LAYERS.iter().position(|name| *name == module)
 }
 
 fn upward_uses(file: &Source) -> Vec<Violation> {
@@ -155,8 +113,7 @@ fn upward_uses(file: &Source) -> Vec<Violation> {
     for mention in file.mentions.iter().filter(|mention| mention.names[0] == "crate" && mention.names.len() > 1) {
         let other = mention.names[1].as_str();
         let advice = match layer(other) {
-            _ if other == module => continue,
-            Some(theirs) if theirs < own => continue,
+            Some(theirs) if theirs >= own => continue,
             Some(_) => format!("`{module}` must not depend on `{other}`"),
             // Macros are exported at the crate root; types must be named through their module.
             None if other.starts_with(char::is_uppercase) => format!("name the module that `{other}` is in"),

@@ -82,7 +82,7 @@ impl Mention {
 /// The module a file is: `["api", "body"]` for `src/api/body.rs`, nothing for the root.
 fn module_path(path: &str) -> Vec<String> {
     let inside = path.strip_prefix("src/").unwrap_or(path);
-    match inside.trim_end_matches(".rs") {
+    match inside.trim_end_matches(".rs").trim_end_matches("/mod") {
         "lib" | "main" => Vec::new(),
         module => module.split('/').map(str::to_owned).collect(),
     }

@@ -7,8 +7,8 @@ use super::{Rule, Scope, Violation};
 
 /// A module doc says what the module is for; anything longer belongs in docs/.
 const DOC_LINES: usize = 10;
-/// The overviews of the service and of the outbox may be longer.
-const OVERVIEWS: &[&str] = &["src/lib.rs", "src/outbox.rs"];
+/// The overviews of the service and of the relay may be longer.
+const OVERVIEWS: &[&str] = &["src/lib.rs", "src/workers/relay.rs"];
 const OVERVIEW_LINES: usize = 60;
 /// Names that say nothing about what is inside.
 const EMPTY_NAMES: &[&str] = &["utils", "util", "helpers", "common", "manager", "service", "types", "misc"];

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use order_service::api_key;
 use order_service::db::Db;
+use order_service::store::api_key;
 
 use super::checker::check;
 use super::event::{self, Entry, Observed, StoredResponse};

@@ -3,19 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use order_service::api_key::internal;
 use order_service::commands::{Command, CommandRequest, Service};
 use order_service::config::{Config, Secrets};
-use order_service::connection::Connection;
-use order_service::connection::Destination;
 use order_service::db::{Db, Pool, Pools};
-use order_service::erp_sync::ErpPoller;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
-use order_service::outbox;
-use order_service::outbox::lease::{self, LeasePolicy};
-use order_service::outbox::{Leased, Queue, Relay};
+use order_service::outbox::{Leased, Queue};
+use order_service::store::api_key::internal;
+use order_service::store::connection::{Connection, Destination};
 use order_service::telemetry::metrics::{Metrics, PoolConnections};
+use order_service::workers::erp_sync::ErpPoller;
+use order_service::workers::relay::lease::{self, LeasePolicy};
+use order_service::workers::relay::{self, Relay};
 use serde_json::Value;
 
 use super::database::Database;
@@ -210,7 +209,7 @@ pub fn set(world: &World, wanted: &Connection) {
 
 fn set_on(database: &Database, wanted: &Connection) {
     let mut db = Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
-    outbox::connect(&mut db, wanted).expect("the tenant exists");
+    relay::connect(&mut db, wanted).expect("the tenant exists");
 }
 
 /// A client with broad scopes, of a tenant that is connected to this ERP.

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use order_service::config::Config;
 use order_service::db::Pools;
-use order_service::inbox::Inbox;
+use order_service::workers::inbox::Inbox;
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use sha2::Sha256;

@@ -13,9 +13,9 @@ use std::time::Duration;
 use actix_web::dev::ServerHandle;
 use actix_web::rt::task::JoinHandle;
 use futures_util::FutureExt;
-use order_service::api_key;
 use order_service::app::{App, StartError};
 use order_service::db::{Db, OpenError};
+use order_service::store::api_key;
 use serde_json::Value;
 
 use super::database::{Database, Dialect};

@@ -3,8 +3,8 @@
 use std::io::Read;
 
 use flate2::read::GzDecoder;
-use order_service::api_key::SCOPES;
 use order_service::commands::{SPECS, Spec};
+use order_service::store::api_key::SCOPES;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use order_service::api_key::SCOPES;
 use order_service::problem::Code;
+use order_service::store::api_key::SCOPES;
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 

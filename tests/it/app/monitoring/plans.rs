@@ -1,6 +1,6 @@
 //! The metrics collector's queries use indexes.
 
-use order_service::collector;
+use order_service::workers::collector;
 
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};

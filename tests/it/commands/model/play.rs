@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use order_service::api_key;
 use order_service::db::Db;
+use order_service::store::api_key;
 
 use super::ask::Asked;
 use super::contract::{Model, TENANT_OF, Verdict, unrecorded};

@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use order_service::retention::Sweep;
+use order_service::workers::retention::Sweep;
 use sha2::{Digest, Sha256};
 
 use super::contract::{Age, Scope, TENANT_OF};
@@ -21,8 +21,8 @@ impl Play<'_, '_> {
     pub(super) fn set_rights(&mut self, client: usize, slot: usize, rights: Rights) {
         // A new key stands for a changed one whose cache entry has expired, without the wait.
         let tenant = &self.names.tenants[TENANT_OF[client]];
-        let secret =
-            order_service::api_key::issue(self.ground.db, tenant, CLIENTS[client], &READ).expect("a key is issued");
+        let secret = order_service::store::api_key::issue(self.ground.db, tenant, CLIENTS[client], &READ)
+            .expect("a key is issued");
         let key = &mut self.api_keys[client][slot];
         key.caller = key.caller.with_api_key(Some(secret));
         let hash = hex::encode(Sha256::digest(key.caller.api_key().expect("a client has a key")));

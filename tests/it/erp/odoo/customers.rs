@@ -1,7 +1,7 @@
 //! Creating Odoo contacts. Finding existing ones is tested against the real Odoo.
 
-use order_service::connection::Connection;
 use order_service::connectors::{Failure, MessageType, Outgoing, Receipt};
+use order_service::store::connection::Connection;
 use serde_json::json;
 
 use super::{connection, gateway};

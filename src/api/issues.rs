@@ -1,0 +1,316 @@
+//! Issues that need an operator: undeliverable messages, and shop events that could not be applied.
+
+use std::collections::HashMap;
+
+use actix_web::HttpResponse;
+use actix_web::web::Data;
+use diesel::prelude::*;
+use model::order::Order;
+use serde::Serialize;
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of, one_of_or_null};
+use super::http::error::ApiError;
+use super::http::idempotent::{CommandResponse, Idempotent};
+use super::http::page::{self, Query, query_parameters};
+use super::http::reader::{Reader, json_response, to_json};
+use super::state::AppState;
+use crate::commands::resolve_issue::ResolveDelivery;
+use crate::db::schema::orders;
+use crate::db::{self, Cursor, Db, DbError, Unprepared};
+use crate::idempotency::response::operation_path;
+use crate::issues::dead_letters::{Reason, Stuck};
+use crate::issues::{self, ShopEntry};
+use crate::on_db;
+use crate::problem::Links;
+use crate::store::connection::outcome::Outcome;
+use crate::store::order::excerpt::{excerpt, fitting};
+use crate::store::order::{self, order_path};
+
+/// List what needs attention
+///
+/// Lists, newest first, everything that will not proceed without an operator. Both lists are paged
+/// together, so either can be empty on a page.
+///
+/// - `stuck`: `unresolved` operations, and orders that the ERP rejected. Retry or resolve the
+///   operation; a rejected order can also be replaced or cancelled. A retry is safe if
+///   `unknownSince` is `null`. Otherwise check the receiver first.
+/// - `deliveries`: webhook events from shops that could not be applied. Resolve them with `POST
+///   /v1/deliveries/{deliveryId}/resolve`.
+#[utoipa::path(
+    get,
+    path = "/v1/stuck",
+    operation_id = "stuckList",
+    tag = "operations",
+    params(Paging),
+    responses((status = 200, description = "A page of issues.", body = Page, example = page_example), ListStuckErrors),
+    security(("apiKey" = ["operations:read"])),
+)]
+pub async fn list_stuck(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("operations:read")?;
+    let query = Query::parse(&reader.request, Paging::ALL).validate()?;
+    let page = reader.query(move |db, tenant_id| Ok(to_json(&db.snapshot(|db| read_page(db, tenant_id, &query))?)));
+    Ok(json_response(page.await?))
+}
+
+/// Resolve a shop's webhook event
+///
+/// Resolves an entry of `deliveries` in `GET /v1/stuck`.
+///
+/// - `again`: process the event again, after fixing the cause.
+/// - `take`: create the order as the shop has it, when it was unclear whether the purchase was
+///   completed.
+/// - `done`: close the issue, because it was handled manually.
+#[utoipa::path(
+    post,
+    path = "/v1/deliveries/{deliveryId}/resolve",
+    operation_id = "deliveriesResolve",
+    tag = "deliveries",
+    params(("deliveryId" = String, Path, description = "The `deliveryId` from `GET /v1/stuck`."), IdempotencyHeaders),
+    request_body(
+        content = ResolveDelivery,
+        examples(
+            ("1-done" = (
+                summary = "Done",
+                value = json!({"outcome": "done", "reason": "Booked in the ERP as credit note 2026-118."}),
+            )),
+            ("2-again" = (summary = "Again", value = json!({"outcome": "again"}))),
+            ("3-take" = (summary = "Take", value = json!({"outcome": "take"}))),
+        ),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "Decision recorded.",
+            body = DeliveriesResolveDone,
+            example = json!(command_result("done", "deliveryId", EXAMPLE_ID, "/v1/stuck")),
+        ),
+        ResolveDeliveryErrors,
+    ),
+    security(("apiKey" = ["operations:manage"])),
+)]
+pub async fn resolve_delivery(
+    app: Data<AppState>,
+    request: Idempotent<ResolveDelivery>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+command_schemas! {
+    ResolveDelivery => DeliveriesResolveDone("deliveryId");
+}
+
+error_responses! {
+    ListStuckErrors = Read + [Forbidden, InvalidParameter];
+    ResolveDeliveryErrors = Command + [DeliveryNotStuck];
+}
+
+query_parameters! {
+    Paging = [page::LIMIT, page::CURSOR]
+}
+
+/// An outbox message that needs attention.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = Stuck)]
+struct View {
+    /// When it started to need attention.
+    #[schema(format = DateTime)]
+    since: String,
+    #[schema(schema_with = REASON)]
+    reason: &'static str,
+    /// The issue code, such as `order_rejected` or `outcome_unknown`. More may be added.
+    code: &'static str,
+    /// The order id.
+    order_id: String,
+    /// The permanent reference under which the ERP stores the order.
+    reference: String,
+    /// The shop's customer-facing order number, if it sent one.
+    #[schema(required)]
+    external_order_number: Option<String>,
+    /// The operation to retry or to resolve.
+    operation_id: String,
+    /// The message type, such as `order.created`. `message.requested` is an email.
+    kind: &'static str,
+    #[schema(required, schema_with = OUTCOME)]
+    last_outcome: Option<&'static str>,
+    /// A human-readable reason, quoting the receiver if it gave one.
+    detail: String,
+    /// Since when the outcome is unknown, or `null` if the receiver certainly does not have the
+    /// message.
+    #[schema(format = DateTime, required)]
+    unknown_since: Option<String>,
+    #[schema(schema_with = LINKS)]
+    links: Links,
+}
+
+/// A shop's webhook event that needs attention.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = StuckDelivery)]
+struct ShopEventView {
+    /// When it started to need attention.
+    #[schema(format = DateTime)]
+    since: String,
+    /// The id to resolve.
+    delivery_id: String,
+    /// The code of the order's most important issue, such as `order_changed`. `docs/runbook.md`
+    /// lists the codes; more may be added.
+    code: &'static str,
+    /// The channel of the shop.
+    channel: String,
+    /// The shop's order id, or `null` if the event has none.
+    #[schema(required)]
+    external_order_id: Option<String>,
+    /// The order id, or `null` if the service has no such order.
+    #[schema(required)]
+    order_id: Option<String>,
+    /// What happened, and what to do now.
+    detail: String,
+    /// The shop's customer-facing order number, or `null` if unknown.
+    #[schema(required)]
+    external_order_number: Option<String>,
+    /// The customer's name.
+    #[schema(required)]
+    customer: Option<String>,
+    /// The order total, such as `38.93 EUR`.
+    #[schema(required)]
+    amount: Option<String>,
+    /// The URL of the order in the shop's admin.
+    #[schema(required)]
+    shop_link: Option<String>,
+}
+
+const REASON: SchemaFn = || {
+    let doc = "`refused`: the ERP rejected the order. `unresolved`: the outcome is unknown, or retries have stopped.";
+    one_of(Reason::TEXTS, doc)
+};
+const OUTCOME: SchemaFn =
+    || one_of_or_null(Outcome::TEXTS, "The outcome of the last attempt, or `null` if there was none.");
+const LINKS: SchemaFn = || schemas::links(&["operation", "order"]);
+
+/// A page of issues, newest first.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = StuckPage)]
+struct Page {
+    /// Outbox messages. A page has fewer than `limit` if their orders are very large.
+    stuck: Vec<View>,
+    /// The cursor of the next page, or `null` on the last.
+    #[schema(required)]
+    next_cursor: Option<String>,
+    /// Shop events. They count towards `limit` too.
+    deliveries: Vec<ShopEventView>,
+}
+
+fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbError> {
+    let cursor = query.cursor();
+    let after = cursor.as_ref().map(|cursor| (cursor.created_at, cursor.id.as_str()));
+    let mut entries = issues::list(db, tenant_id, after, query.limit() + 1)?;
+    let (messages, _) = issues::split(entries.clone());
+    let ids: Vec<&str> = messages.iter().map(|message| message.order_id.as_str()).collect();
+    let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
+    let names = names(db, tenant_id, &ids[..fit])?;
+    let limit = i64::try_from(fit).ok().filter(|_| fit < ids.len()).unwrap_or(query.limit());
+    let cursor_of = |entry: &issues::Entry| {
+        let (created_at, id) = entry.position();
+        Cursor { created_at, id: id.to_owned() }
+    };
+    let next_cursor = Cursor::cut(&mut entries, limit, cursor_of).as_ref().map(Cursor::encode);
+    let (messages, shop_entries) = issues::split(entries);
+    let stuck = messages.into_iter().map(|message| view(&names, message)).collect();
+    Ok(Page { stuck, next_cursor, deliveries: shop_entries.into_iter().map(view_shop_event).collect() })
+}
+
+fn view_shop_event(entry: ShopEntry) -> ShopEventView {
+    ShopEventView {
+        since: db::rfc3339(entry.since),
+        code: entry.code().as_str(),
+        detail: entry.text(),
+        delivery_id: entry.issue_id,
+        channel: entry.channel,
+        external_order_id: entry.external_order_id,
+        order_id: entry.order_id,
+        external_order_number: entry.summary.number,
+        customer: entry.summary.customer,
+        amount: entry.summary.amount,
+        shop_link: entry.summary.link,
+    }
+}
+
+/// An order's ERP reference and its customer-facing number.
+type Names = (String, Option<String>);
+
+/// Loads the [`Names`] of orders, by order id.
+fn names(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Names>, DbError> {
+    let excerpt = excerpt(db);
+    let found: Vec<(String, String, String)> = on_db!(db, conn => Unprepared(orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::order_id.eq_any(ids))
+        .select((orders::order_id, orders::reference, excerpt)))
+        .load(conn))?;
+    let named = found.into_iter().map(|(order_id, reference, document)| {
+        Ok((order_id, (reference, order::read::<Order>(&document)?.external_order_number)))
+    });
+    named.collect()
+}
+
+fn view(names: &HashMap<String, Names>, stuck: Stuck) -> View {
+    let (reference, external_order_number) = names.get(&stuck.order_id).cloned().unwrap_or_default();
+    let links = Links::default()
+        .with("operation", operation_path(&stuck.operation_id))
+        .with("order", order_path(&stuck.order_id));
+    View {
+        since: db::rfc3339(stuck.since),
+        reason: stuck.reason.as_str(),
+        code: stuck.code().as_str(),
+        order_id: stuck.order_id,
+        reference,
+        external_order_number,
+        operation_id: stuck.operation_id,
+        kind: stuck.kind.as_str(),
+        last_outcome: stuck.last_outcome.map(Outcome::as_str),
+        detail: stuck.detail,
+        unknown_since: stuck.unknown_since.map(db::rfc3339),
+        links,
+    }
+}
+
+const EXAMPLE_ID: &str = "dlv_019adb5a34c27f10b6c9f1b0d5a1e9c4";
+
+fn page_example() -> Value {
+    json!({
+        "stuck": [{
+            "since": TIMESTAMP,
+            "reason": "refused",
+            "code": "order_rejected",
+            "orderId": ORDER_ID,
+            "reference": "web/1042",
+            "externalOrderNumber": "2026-1042",
+            "operationId": OPERATION_ID,
+            "kind": "order.created",
+            "lastOutcome": "refused",
+            "detail": "there is no product ABC",
+            "unknownSince": null,
+            "links": { "operation": OPERATION_PATH, "order": ORDER_PATH },
+        }],
+        "nextCursor": null,
+        "deliveries": [{
+            "since": TIMESTAMP,
+            "deliveryId": EXAMPLE_ID,
+            "code": "refund_not_sent",
+            "channel": "woocommerce/sk",
+            "externalOrderId": "1042",
+            "orderId": ORDER_ID,
+            "detail": "The shop has a refund (5.00 EUR) that was not sent. Make sure that the ERP has a credit note for it.",
+            "externalOrderNumber": "2026-1042",
+            "customer": "Jana Vzorová",
+            "amount": "38.93 EUR",
+            "shopLink": "https://shop.example/wp-admin/post.php?post=1042&action=edit",
+        }],
+    })
+}

@@ -1,0 +1,32 @@
+//! The HTTP API. [`routes`] lists every route; the handlers are in one file per resource, and
+//! [`openapi`] builds the spec from their annotations.
+
+mod annotations;
+mod connections;
+mod docs;
+mod health;
+mod history;
+pub mod http;
+mod issues;
+mod messages;
+pub mod openapi;
+mod operations;
+mod orders;
+mod payments;
+mod policy;
+mod readiness;
+mod refunds;
+mod reservations;
+pub mod routes;
+pub mod search;
+mod shipments;
+mod shops;
+mod state;
+mod stock;
+mod watch;
+
+pub use health::configure_probes;
+pub use http::caller::admit_caller;
+pub use readiness::Readiness;
+pub use routes::configure;
+pub use state::AppState;

@@ -1,0 +1,402 @@
+//! Assembles the service, for production and tests alike: opens the database, binds the addresses,
+//! and runs until shutdown.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_cors::Cors;
+use actix_web::dev::{Server, ServerHandle};
+use actix_web::middleware::from_fn;
+use actix_web::{HttpResponse, HttpServer, web};
+use futures_util::FutureExt;
+use futures_util::future::try_join;
+use tokio::sync::oneshot;
+
+use crate::api::http::{limits, trace};
+use crate::api::{self, AppState, Readiness};
+use crate::config::{self, Config, CorsOrigins};
+use crate::connectors::{self, Failure, Gateway, Gateways, Mailers, sandbox};
+use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
+use crate::store::api_key::{self, KeyError, SCOPES, last_use};
+use crate::store::connection::{Connection, Destination, NO_ERP};
+use crate::telemetry::metrics::{Metrics, PoolConnections};
+use crate::workers::collector;
+use crate::workers::erp_sync::ErpPoller;
+use crate::workers::inbox::Inbox;
+use crate::workers::notify::Notifier;
+use crate::workers::relay::{self, Relay, ToShop};
+use crate::workers::retention::Cleaner;
+use crate::workers::stock_sync::StockSyncer;
+use crate::{desk, outbox};
+
+mod background;
+mod database;
+mod standalone_relay;
+
+use background::Task;
+pub use database::{prepare_schema, wait_for_database};
+pub use standalone_relay::StandaloneRelay;
+
+/// How long shutdown waits for delivery attempts after the port is closed. It is short, so that a
+/// hung ERP does not prolong the downtime, but above the connect timeout of seven seconds, after
+/// which an attempt is known not to have been sent.
+const RELAY_DRAIN: Duration = Duration::from_millis(7_500);
+
+/// Why the service did not start. Each displays as one line that says what to change.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The database cannot be opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The migrations failed.
+    #[error(transparent)]
+    Migrate(#[from] MigrateError),
+    /// The demo tenant cannot be created.
+    #[error("ORDERS_DEMO: {0}")]
+    Demo(#[from] KeyError),
+    /// An address cannot be bound.
+    #[error("{setting}: cannot listen on {address}: {error}")]
+    Bind {
+        /// The setting that holds the address.
+        setting: &'static str,
+        /// The address.
+        address: SocketAddr,
+        /// The operating system's error.
+        error: io::Error,
+    },
+}
+
+/// The service, ready to run: its database is open and its addresses are bound.
+#[allow(missing_debug_implementations, reason = "servers of actix have no Debug")]
+pub struct App {
+    server: Server,
+    metrics_server: Option<Server>,
+    address: SocketAddr,
+    metrics_address: Option<SocketAddr>,
+    demo: Option<DemoKeys>,
+    state: web::Data<AppState>,
+    relay: Option<Arc<Relay>>,
+    metrics: web::Data<Metrics>,
+}
+
+impl App {
+    /// Opens and migrates the database, binds the addresses, and creates the demo tenant if
+    /// enabled.
+    pub fn build(config: Config) -> Result<App, StartError> {
+        let state = web::Data::new(AppState::open(config)?);
+        prepare_schema(&state.config, db::migrate)?;
+        let metrics = web::Data::new(metrics_of(&state.pools));
+        let relay = state.config.relay.then(|| {
+            let pool = state.pools.background.clone();
+            Arc::new(Relay::new(&state.config, pool, metrics.clone().into_inner()))
+        });
+        let (server, address) = serve(state.config.bind, state.clone(), metrics.clone())?;
+        let (metrics_server, metrics_address) = state
+            .config
+            .metrics_bind
+            .map(|bind| serve_metrics(bind, metrics.clone(), Arc::clone(&state.readiness)))
+            .transpose()?
+            .unzip();
+        // Last, because the keys would never be shown if a later step failed.
+        let demo = if state.config.demo_enabled() { create_demo(&state.config)? } else { None };
+        Ok(App { server, metrics_server, address, metrics_address, demo, state, relay, metrics })
+    }
+
+    /// The bound address of the API, with the actual port.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The bound address of the metrics endpoint, if enabled.
+    #[must_use]
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics_address
+    }
+
+    /// The demo tenant's API keys, if this start created them.
+    #[must_use]
+    pub fn demo(&self) -> Option<&DemoKeys> {
+        self.demo.as_ref()
+    }
+
+    /// A handle to stop the service. `stop(true)` lets requests in flight finish.
+    #[must_use]
+    pub fn stop_handle(&self) -> ServerHandle {
+        self.server.handle()
+    }
+
+    /// Serves until SIGTERM, SIGINT or a stop through the handle, then shuts down gracefully.
+    pub async fn run(self) -> io::Result<()> {
+        // With a relay, this process's inbox schedules these polls itself.
+        if self.relay.is_none() {
+            self.state.missed.write_all(&self.state.pools.writes).await;
+        }
+        let (tasks, drain) = (self.background_tasks(), self.state.config.drain);
+        let relay = (self.relay, drain.min(RELAY_DRAIN), drain);
+        let (requests_end, requests_ended) = oneshot::channel::<()>();
+        let (server, requests) = (self.server.handle(), self.server.inspect(|_| drop(requests_end)));
+        // Signals are handled only here. A server with its own handler could miss an early signal,
+        // and keep running without its relay.
+        let stop_requests = |()| {
+            drop(server.stop(true));
+            self.state.watch.stop();
+        };
+        // The port closes at the signal, so requests and delivery attempts drain concurrently.
+        let stop = async {
+            tokio::select! {
+                signal = background::stop_signal() => signal.map(stop_requests),
+                _ = requests_ended => Ok(()),
+            }
+        };
+        let result = tokio::select! {
+            result = try_join(background::run(stop, self.metrics_server, relay, tasks), requests) => result.map(drop),
+            error = self.state.pools.watch() => Err(error),
+        };
+        // A frozen database must not delay the exit.
+        let used_keys = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state));
+        // During a rolling deploy of a new secret, this process may have rejected webhooks after
+        // the new one polled the shop.
+        if let (Ok(Err(error)), ()) = tokio::join!(used_keys, self.state.missed.write_all(&self.state.pools.writes)) {
+            log::warn!(error:%; "cannot store when API keys were last used");
+        }
+        result
+    }
+
+    fn background_tasks(&self) -> Vec<Task> {
+        let (config, pools, metrics) = (&self.state.config, &self.state.pools, || self.metrics.clone().into_inner());
+        let mut tasks: Vec<Task> = vec![
+            ("the operation watcher", Box::pin(self.state.watch.clone().run(pools.reads.clone()))),
+            ("housekeeping", Box::pin(housekeeping(self.state.clone()))),
+            ("the scheduler for missed webhooks", Box::pin(schedule_missed_polls(self.state.clone()))),
+        ];
+        if let Some(interval) = config.cleaner_interval {
+            let cleaner = Cleaner::new(pools.background.clone());
+            tasks.push(("the cleaner", Box::pin(cleaner.run(interval, metrics()))));
+        }
+        if self.metrics_server.is_some() {
+            tasks.push(("the collector", Box::pin(collector::run(pools.for_background().reads, metrics()))));
+        }
+        if self.relay.is_some() {
+            tasks.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
+            tasks.push(("ERP sync", Box::pin(ErpPoller::new(config, pools).run())));
+            tasks.push(("stock sync", Box::pin(StockSyncer::new(config, pools).run())));
+            tasks.push(("the notifier", Box::pin(Notifier::new(config, pools).run())));
+        }
+        tasks
+    }
+}
+
+/// Delivers the messages of one queue until none is due.
+pub async fn deliver(config: &Config, tenant_id: &str, destination: Destination) -> Result<(), db::DbError> {
+    let pool = Pool::single(&config.database, config.pool_timeout);
+    let relay = Relay::new(config, pool, Arc::new(Metrics::new(PoolConnections::default)));
+    Arc::new(relay).serve(&outbox::Queue { tenant_id: tenant_id.to_owned(), destination }).await
+}
+
+/// The options that an operator still has to choose for a connection, one line each.
+///
+/// # Errors
+/// The remote system could not be queried.
+pub async fn choices(config: &Config, connection: &Connection) -> Result<Vec<String>, Failure> {
+    match connection.destination {
+        Destination::Erp | Destination::Refunds => gateway(config, connection)?.choices().await,
+        Destination::Mail | Destination::Shop(_) => Ok(Vec::new()),
+    }
+}
+
+/// Opens the gateway of an ERP connection.
+///
+/// # Errors
+/// The connection is misconfigured.
+pub fn gateway(config: &Config, connection: &Connection) -> Result<Box<dyn Gateway>, Failure> {
+    gateways(config).open(connection)
+}
+
+fn gateways(config: &Config) -> Gateways {
+    Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private)
+}
+
+/// Validates a connection before it is saved, without contacting the remote system.
+pub fn check_connection(config: &Config, wanted: &Connection) -> Result<(), Failure> {
+    match wanted.destination {
+        Destination::Erp | Destination::Refunds => gateway(config, wanted).map(drop),
+        Destination::Mail => mailers(config).open(wanted).map(drop),
+        Destination::Shop(_) if wanted.kind == NO_ERP => Ok(()),
+        Destination::Shop(_) => ToShop::open(&gateways(config), wanted).map(drop),
+    }
+}
+
+fn mailers(config: &Config) -> Mailers {
+    Mailers::new(config.secrets.clone(), config.erp_allow_private)
+}
+
+/// Once a minute: drops the rate limit state of idle clients, and stores which API keys were used.
+async fn housekeeping(state: web::Data<AppState>) {
+    let work = async || {
+        state.rate_limit.forget_idle();
+        state.sign_ins.forget_idle();
+        write_used_keys(&state).await
+    };
+    crate::workers::every("housekeeping", Duration::from_mins(1), work).await;
+}
+
+/// How often polls are scheduled for shops whose webhooks were missed.
+const MISSED_TICK: Duration = Duration::from_secs(1);
+
+async fn schedule_missed_polls(state: web::Data<AppState>) {
+    crate::workers::every("missed webhooks", MISSED_TICK, async || state.missed.write(&state.pools.writes).await).await;
+}
+
+async fn write_used_keys(state: &AppState) -> Result<(), db::DbError> {
+    let used = state.used_keys.take();
+    if used.is_empty() {
+        return Ok(());
+    }
+    state.pools.writes.run(move |db| last_use::write(db, &used)).await.map(drop)
+}
+
+/// Open connections of the API. The systemd unit allows enough file descriptors for them.
+const MAX_CONNECTIONS: usize = 10_000;
+
+/// How long a new connection may take to send the head of its first request.
+const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn serve(
+    bind: SocketAddr,
+    state: web::Data<AppState>,
+    metrics: web::Data<Metrics>,
+) -> Result<(Server, SocketAddr), StartError> {
+    let (workers, drain, keep_alive) = (config::cores(), state.config.drain, state.config.keep_alive);
+    let gateways = web::Data::new(gateways(&state.config));
+    let app = move || {
+        actix_web::App::new()
+            .app_data(state.clone())
+            .app_data(metrics.clone())
+            .app_data(gateways.clone())
+            .wrap(from_fn(limits::limit_response_memory))
+            .wrap(from_fn(trace::middleware))
+            .configure(desk::configure)
+            // CORS covers only the API. The desk authenticates by cookie, so it must stay
+            // same-origin.
+            .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(api::configure))
+    };
+    let server = HttpServer::new(app)
+        .workers(workers)
+        .max_connections(MAX_CONNECTIONS / workers)
+        .client_request_timeout(REQUEST_HEAD_TIMEOUT)
+        .keep_alive(keep_alive)
+        .tcp_nodelay(true)
+        .shutdown_timeout(whole_seconds(drain))
+        .disable_signals()
+        .bind(bind)
+        .map_err(|error| StartError::Bind { setting: "ORDERS_BIND", address: bind, error })?;
+    let address = server.addrs()[0];
+    Ok((server.run(), address))
+}
+
+/// Rounds up, because actix takes the shutdown timeout in whole seconds.
+fn whole_seconds(drain: Duration) -> u64 {
+    drain.as_secs() + u64::from(drain.subsec_nanos() > 0)
+}
+
+/// Serves `/metrics` and the probes.
+fn serve_metrics(
+    bind: SocketAddr,
+    metrics: web::Data<Metrics>,
+    readiness: Arc<Readiness>,
+) -> Result<(Server, SocketAddr), StartError> {
+    let app = move || {
+        actix_web::App::new()
+            .app_data(metrics.clone())
+            .route("/metrics", web::get().to(metrics_page))
+            .configure(|config| api::configure_probes(config, Arc::clone(&readiness).into()))
+    };
+    let server = HttpServer::new(app).workers(1).disable_signals().bind(bind).map_err(|error| StartError::Bind {
+        setting: "ORDERS_METRICS_BIND",
+        address: bind,
+        error,
+    })?;
+    let address = server.addrs()[0];
+    Ok((server.run(), address))
+}
+
+async fn metrics_page(metrics: web::Data<Metrics>) -> HttpResponse {
+    HttpResponse::Ok().content_type(Metrics::CONTENT_TYPE).body(metrics.render())
+}
+
+fn metrics_of(pools: &Pools) -> Metrics {
+    let pools = pools.clone();
+    Metrics::new(move || connections_of(pools.usage()))
+}
+
+fn connections_of(usage: Usage) -> PoolConnections {
+    PoolConnections { idle: usage.idle, in_use: usage.open - usage.idle, max: usage.max }
+}
+
+/// Allows and exposes the headers of the OpenAPI spec. Credentials are not allowed: every request
+/// carries its API key.
+fn cors(origins: &CorsOrigins) -> Cors {
+    let cors = Cors::default()
+        .allowed_methods(["GET", "HEAD", "POST", "PUT"])
+        .allowed_headers([
+            "authorization",
+            "content-type",
+            "idempotency-key",
+            "if-match",
+            "if-none-match",
+            "prefer",
+            "traceparent",
+            "tracestate",
+        ])
+        .expose_headers([
+            "etag",
+            "idempotency-expires",
+            "idempotency-key",
+            "idempotent-replayed",
+            "location",
+            "preference-applied",
+            "retry-after",
+            "x-trace-id",
+        ])
+        .max_age(3600);
+    match origins {
+        CorsOrigins::Any => cors.allow_any_origin().send_wildcard(),
+        CorsOrigins::These(origins) => origins.iter().fold(cors, |cors, origin| cors.allowed_origin(origin)),
+    }
+}
+
+const DEMO_TENANT: &str = "demo";
+
+/// The lifetime of the demo's API keys. It is limited because they are printed, and may be logged.
+const DEMO_KEY_LIFETIME: Duration = Duration::from_hours(30 * 24);
+
+/// The scopes that the desk's actions need.
+const DESK_SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
+
+/// The demo tenant's API keys. Only their hashes are stored.
+#[allow(missing_debug_implementations, reason = "they are secrets")]
+pub struct DemoKeys {
+    /// The key of the client `shop`, with every scope that a shop needs.
+    pub shop: String,
+    /// The key of the client `desk`, for an operator.
+    pub desk: String,
+}
+
+/// If the database has no tenants, creates the tenant `demo` with a sandbox ERP and mail server,
+/// and returns its keys. The shop's key lacks `operations:manage`, which is for operators.
+fn create_demo(config: &Config) -> Result<Option<DemoKeys>, StartError> {
+    let mut db = Db::open(&config.database)?;
+    if !api_key::has_no_tenants(&mut db).map_err(KeyError::from)? {
+        return Ok(None);
+    }
+    let scopes: Vec<&str> = SCOPES.iter().map(|(name, _)| *name).filter(|name| *name != "operations:manage").collect();
+    let shop = api_key::issue_for(&mut db, DEMO_TENANT, "shop", &scopes, Some(DEMO_KEY_LIFETIME))?;
+    let desk = api_key::issue_for(&mut db, DEMO_TENANT, "desk", DESK_SCOPES, Some(DEMO_KEY_LIFETIME))?;
+    for (destination, kind) in [(Destination::Erp, sandbox::KIND), (Destination::Mail, connectors::SANDBOX)] {
+        relay::connect(&mut db, &Connection::new(DEMO_TENANT, destination, kind)).map_err(KeyError::from)?;
+    }
+    Ok(Some(DemoKeys { shop, desk }))
+}

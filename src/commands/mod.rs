@@ -1,0 +1,181 @@
+//! The commands: every request that changes state. Each one executes inside the transaction of
+//! [`idempotency::run`](crate::idempotency::run).
+//!
+//! A command is one file below this module and one line in [`SPECS`]. To execute one, call
+//! [`Service::submit`].
+
+use crate::body;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
+use crate::outbox::{self, cause};
+use crate::problem::{Code, Problem};
+use crate::store::audit_log;
+use crate::store::order::{self, OrderRow, Status};
+
+pub mod amend_order;
+pub mod cancel_order;
+pub mod cancelled_at_erp;
+pub mod correct_address;
+pub mod create_order;
+pub mod create_payment;
+pub mod create_refund;
+pub mod create_reservation;
+pub mod create_shipment;
+pub mod fulfil_order;
+pub mod key_expiry;
+pub mod limits;
+pub mod pause_connection;
+pub mod precondition;
+pub mod put_order;
+pub mod put_shipment;
+pub mod put_stock;
+pub mod release_reservation;
+pub mod reopen_order;
+pub mod resolution;
+pub mod resolve_issue;
+pub mod resolve_operation;
+pub mod retry_operation;
+pub mod send_message;
+pub mod set_mapping;
+mod submit;
+pub mod withdraw_refund;
+
+#[cfg(test)]
+mod tests;
+
+pub use submit::{CommandRequest, Service};
+
+/// Every command that has a route. Searching by idempotency key and the OpenAPI spec use this list.
+pub const SPECS: &[Spec] = &[
+    create_order::CreateOrder::SPEC,
+    put_order::PutOrder::SPEC,
+    cancel_order::CancelOrder::SPEC,
+    create_payment::CreatePayment::SPEC,
+    create_refund::CreateRefund::SPEC,
+    create_shipment::CreateShipment::SPEC,
+    put_shipment::PutShipment::SPEC,
+    put_stock::PutStock::SPEC,
+    create_reservation::CreateReservation::SPEC,
+    release_reservation::ReleaseReservation::SPEC,
+    send_message::SendMessage::SPEC,
+    retry_operation::RetryOperation::SPEC,
+    resolve_operation::ResolveOperation::SPEC,
+    resolve_issue::ResolveDelivery::SPEC,
+];
+
+/// A request that changes state, executed at most once per idempotency key.
+pub trait Command: Sized + Send + 'static {
+    /// The name, route, scope and body of the command.
+    const SPEC: Spec;
+
+    /// Builds the command from the path parameters, preconditions and body. It must be pure: no
+    /// clock and no database.
+    ///
+    /// # Errors
+    /// `InvalidRequest` lists all violations and is stored under the key. Errors that are never
+    /// stored, such as `PreconditionRequired`, are returned before the claim.
+    fn parse(intent: &Intent) -> Result<Self, Problem>;
+
+    /// Executes the command in the transaction that claimed the key. A rejection is committed, so a
+    /// command must reject before it writes.
+    ///
+    /// # Errors
+    /// [`CommandError::Rejected`] is stored. [`CommandError::Db`] rolls back everything, including
+    /// the claim.
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError>;
+}
+
+/// Loads an order and locks it until the transaction ends.
+fn lock_order(tx: &mut Tx<'_>, order_id: &str) -> Result<OrderRow, CommandError> {
+    tx.extend_lock_timeout()?;
+    let order = order::lock(tx.db, &tx.request.tenant_id, order_id)?;
+    Ok(order.ok_or_else(order::not_found)?)
+}
+
+/// The output of a command that changed an existing order.
+fn order_output(order_id: String, state: Status, has_message: bool) -> CommandOutput {
+    CommandOutput {
+        status: 200,
+        state: state.as_str(),
+        id_field: "orderId",
+        path: order::order_path(&order_id),
+        order_id: Some(order_id.clone()),
+        id: order_id,
+        has_message,
+    }
+}
+
+/// Writes the audit log entry of a command. `target` is the id of what it changed, and `value` the
+/// ERP's name for that.
+fn audit(
+    tx: &mut Tx<'_>,
+    decision: &'static str,
+    (target, value): (&str, Option<&str>),
+    reason: Option<&str>,
+) -> Result<(), CommandError> {
+    // Not the operation id, which a key gets again when it is reused after its retention.
+    let decision_id = format!("dec_{}", uuid::Uuid::now_v7().simple());
+    let entry = audit_log::Entry {
+        tenant_id: &tx.request.tenant_id,
+        decision_id: &decision_id,
+        target,
+        who: &tx.request.client_id,
+        decision,
+        erp_reference: value,
+        reason,
+        trace_id: &tx.request.trace_id,
+        now: tx.now,
+    };
+    Ok(audit_log::record(tx.db, &entry)?)
+}
+
+/// Caps the outbox messages of an order, for commands that can add them without bound.
+/// Cancellations and leases read all of an order's messages.
+fn check_message_limit(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
+    const MAX_MESSAGES: i64 = 1_000;
+    if outbox::count_of_order(tx.db, &tx.request.tenant_id, order_id)? >= MAX_MESSAGES {
+        let detail = format!(
+            "The order has reached {MAX_MESSAGES} outbox messages. Check for a client that retries with new keys."
+        );
+        return Err(Problem::about_order(Code::OrderClosed, detail, order_id).into());
+    }
+    Ok(())
+}
+
+/// The static description of a command. Its documentation is on its handler in `api`.
+#[derive(Clone, Copy, Debug)]
+pub struct Spec {
+    /// The name in a key's scope, in logs, metrics and operations, such as `orders.create`.
+    pub name: &'static str,
+    /// The HTTP method. It is part of the fingerprint, so it must never change.
+    pub method: Method,
+    /// The route template, such as `/v1/orders/{orderId}`. Also part of the fingerprint.
+    pub route: &'static str,
+    /// The scope that the API key needs.
+    pub scope: &'static str,
+    /// The fields and validation rules of the body.
+    pub body: &'static body::Object,
+    /// Whether an empty body counts as `{}`.
+    pub body_may_be_empty: bool,
+}
+
+/// The methods that commands use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// HTTP POST.
+    Post,
+    /// HTTP PUT.
+    Put,
+}
+
+impl Method {
+    /// The method name, as used in the fingerprint.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Method::Post => "POST",
+            Method::Put => "PUT",
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The database layer: PostgreSQL, Citus or SQLite behind one connection type, [`Db`].
+//!
+//! Callers write one Diesel expression, and [`on_db!`](crate::on_db) compiles it for both backends.
+//! Async code gets a connection from [`Pool::run`]. The files depend on each other in this order:
+//!
+//! `pools → {watchdog, wal} → pool → pooled → connect → connection → {postgres, error}`
+
+pub mod backup;
+mod citus;
+mod clock;
+mod connect;
+mod connection;
+mod cursor;
+mod error;
+pub(crate) mod migrate;
+mod pool;
+mod pooled;
+mod pools;
+mod postgres;
+pub mod schema;
+mod sqlite;
+mod text_enum;
+mod timeline;
+mod unprepared;
+mod wal;
+mod watchdog;
+
+pub use clock::Clock;
+pub use connection::{Db, LOCK_WAIT};
+pub use cursor::Cursor;
+pub use error::{DbError, ERROR_LOG, OpenError};
+pub use migrate::{
+    MigrateError, MigrationStatus, migrate, migrate_unless_served, migration_status, migrations_pending,
+    require_migrated, revert,
+};
+pub use model::time::{Timestamp, from_rfc3339, rfc3339};
+pub use pool::{Pool, Usage};
+pub use pools::Pools;
+pub use postgres::Postgres;
+pub use unprepared::Unprepared;

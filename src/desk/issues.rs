@@ -1,0 +1,101 @@
+//! `/desk/stuck`: the issues, grouped by cause.
+
+use actix_web::HttpResponse;
+use askama::Template;
+
+use super::display::counted;
+use super::layout::Layout;
+use super::request::{DeskContext, ok, render};
+use crate::connectors::Gateways;
+use crate::connectors::mapping::Source;
+use crate::db::{Db, DbError};
+use crate::issues::{self, Entry};
+use crate::problem::Problem;
+use crate::store::order::excerpt;
+
+pub(super) mod bulk;
+pub(super) mod dead_letter_view;
+pub(super) mod retry_safety;
+pub(super) mod shop_view;
+
+use dead_letter_view::Case;
+use shop_view::ShopCase;
+
+/// The maximum number of issues on the page.
+const LIMIT: i64 = 500;
+
+/// A group shows this many of its cases, and the rest on request.
+const SHOWN: usize = 10;
+
+#[derive(Template)]
+#[template(path = "issues/list.html")]
+struct Page {
+    layout: Layout,
+    groups: Vec<Vec<Case>>,
+    shop_groups: Vec<Vec<ShopCase>>,
+    /// How many issues are on the page.
+    listed: i64,
+}
+
+/// `GET /desk/stuck`.
+pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let gateways = context.gateways();
+    let page = context.build_page(move |db, tenant_id, layout| {
+        let (cases, shop_cases) = newest(db, tenant_id, &gateways)?;
+        Ok(render(&Page {
+            layout,
+            listed: i64::try_from(cases.len() + shop_cases.len()).unwrap_or(LIMIT),
+            groups: grouped(cases, |one, other| one.cause == other.cause),
+            shop_groups: grouped(shop_cases, |one, other| one.topic() == other.topic()),
+        }))
+    });
+    page.await.map(ok)
+}
+
+/// The issues that fit on the page, newest first.
+pub fn newest(db: &mut Db, tenant_id: &str, gateways: &Gateways) -> Result<(Vec<Case>, Vec<ShopCase>), DbError> {
+    let mut entries = issues::list(db, tenant_id, None, LIMIT)?;
+    let ids: Vec<&str> = entries.iter().map(order_id).collect();
+    let fitting = excerpt::fitting(db, tenant_id, &ids)?;
+    entries.truncate(fitting);
+    let (messages, from_shop) = issues::split(entries);
+    Ok((dead_letter_view::read(db, tenant_id, messages, gateways)?, shop_view::read(db, tenant_id, from_shop)?))
+}
+
+fn order_id(entry: &Entry) -> &str {
+    match entry {
+        Entry::Outbox(message) => &message.order_id,
+        Entry::Inbox(entry) => entry.order_id.as_deref().unwrap_or_default(),
+    }
+}
+
+/// Groups items without changing their order. No group is empty.
+fn grouped<T>(items: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<Vec<T>> {
+    let mut groups: Vec<Vec<T>> = Vec::new();
+    for item in items {
+        match groups.iter_mut().find(|group| is_same(&group[0], &item)) {
+            Some(group) => group.push(item),
+            None => groups.push(vec![item]),
+        }
+    }
+    groups
+}
+
+impl Page {
+    fn title(group: &[Case]) -> String {
+        match &group[0].stuck.unmapped {
+            Some(source @ Source::Tax(_)) => format!("The ERP needs a tax for the {}", source.label()),
+            Some(source) => format!("The ERP needs a product for {}", source.label()),
+            None => group[0].summary(),
+        }
+    }
+
+    fn size<T>(group: &[T]) -> String {
+        counted(group.len(), "issue")
+    }
+
+    /// The cases that are always shown, and the others.
+    fn split<T>(group: &[T]) -> (&[T], &[T]) {
+        group.split_at(group.len().min(SHOWN))
+    }
+}

@@ -1,0 +1,166 @@
+//! Retries or closes the selected issues: first a preview, then one command for each. Anything that
+//! could create a duplicate or lose an order is left for a decision of its own.
+
+use actix_web::HttpResponse;
+use askama::Template;
+
+use super::dead_letter_view::Case;
+use super::shop_view::ShopCase;
+use crate::commands::Command;
+use crate::commands::retry_operation::RetryOperation;
+use crate::desk::command::{self, is_settled, key_for};
+use crate::desk::display::counted;
+use crate::desk::issues;
+use crate::desk::layout::{Layout, with_done};
+use crate::desk::request::{DeskContext, html, redirect};
+use crate::problem::{Code, Problem};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Retry,
+    Close,
+}
+
+/// A selected issue.
+struct Selected {
+    /// The value of its checkbox.
+    token: String,
+    order_id: Option<String>,
+    number: String,
+    customer: String,
+    summary: String,
+    target: Target,
+    /// Why the action does not apply to it.
+    obstacle: Option<&'static str>,
+}
+
+/// What a command is about.
+enum Target {
+    Operation { operation_id: String, since: String },
+    ShopIssue { issue_id: String },
+}
+
+#[derive(Template)]
+#[template(path = "issues/bulk.html")]
+struct Preview {
+    layout: Layout,
+    is_retry: bool,
+    included: Vec<Selected>,
+    excluded: Vec<Selected>,
+}
+
+impl Preview {
+    fn title(&self) -> String {
+        format!("{} {}", if self.is_retry { "Retry" } else { "Close" }, counted(self.included.len(), "issue"))
+    }
+
+    fn parts(&self) -> [(&'static str, &[Selected]); 2] {
+        [("Included", &self.included), ("Left out", &self.excluded)]
+    }
+}
+
+/// `POST /desk/stuck`: the preview. It changes nothing, but 500 ids do not fit into a URL.
+pub async fn preview(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (layout, action, selected) = selection(&context).await?;
+    if selected.is_empty() {
+        return Ok(redirect(&with_done("/desk/stuck", "nothing")));
+    }
+    let (included, excluded) = selected.into_iter().partition(|issue| issue.obstacle.is_none());
+    Ok(html(&Preview { layout, is_retry: action == Action::Retry, included, excluded }))
+}
+
+/// `POST /desk/stuck/apply`. The issues are assessed again, because they may have changed since the
+/// preview.
+pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (_, action, selected) = selection(&context).await?;
+    if action == Action::Close && context.field("reason").is_empty() {
+        return Err(Problem::new(Code::InvalidRequest, "A reason is required to close issues."));
+    }
+    let mut is_complete = true;
+    // Oldest first, so that the ERP gets the orders in their sequence.
+    for issue in selected.iter().rev() {
+        is_complete &= issue.obstacle.is_none() && is_settled(submit(&context, action, &issue.target).await)?;
+    }
+    let done = match action {
+        _ if !is_complete => "partly",
+        Action::Retry => "retries",
+        Action::Close => "closed",
+    };
+    Ok(redirect(&with_done("/desk/stuck", done)))
+}
+
+async fn submit(context: &DeskContext, action: Action, target: &Target) -> Result<(), Problem> {
+    match (target, action) {
+        (Target::Operation { operation_id, since }, Action::Retry) => {
+            command::retry(context, &key_for(context, operation_id), operation_id, since).await
+        }
+        (Target::Operation { operation_id, .. }, Action::Close) => {
+            command::resolve(context, &key_for(context, operation_id), operation_id, "abandoned").await
+        }
+        (Target::ShopIssue { issue_id }, _) => {
+            let outcome = if action == Action::Retry { "again" } else { "done" };
+            command::resolve_shop_issue(context, &key_for(context, issue_id), issue_id, outcome).await
+        }
+    }
+}
+
+/// The form's action, and those of its issues that are still open.
+async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selected>), Problem> {
+    context.who.require(RetryOperation::SPEC.scope)?;
+    let action = match context.field("action") {
+        "retry" => Action::Retry,
+        "close" => Action::Close,
+        _ => return Err(Problem::new(Code::MalformedRequest, "The action must be 'retry' or 'close'.")),
+    };
+    let gateways = context.gateways();
+    let read = context.read_with_layout(move |db, tenant_id| issues::newest(db, tenant_id, &gateways));
+    let (layout, (cases, shop_cases)) = read.await?;
+
+    let tokens: Vec<&str> = context.values("issue").collect();
+    let token_of = |case: &Case| tokens.iter().find(|token| token.split('@').next() == Some(&case.stuck.operation_id));
+    let cases: Vec<(&Case, &str)> = cases.iter().filter_map(|case| Some((case, *token_of(case)?))).collect();
+    let mut selected: Vec<Selected> = cases.iter().map(|(case, token)| of_case(case, token, action, &cases)).collect();
+    let shop_cases = shop_cases.iter().filter(|case| tokens.contains(&case.entry.issue_id.as_str()));
+    selected.extend(shop_cases.map(|case| of_shop_case(case, action)));
+    Ok((layout, action, selected))
+}
+
+fn of_case(case: &Case, token: &str, action: Action, all: &[(&Case, &str)]) -> Selected {
+    let closes_its_order = |(other, token): &(&Case, &str)| {
+        let is_closed = *token == other.token() && !other.safety.may_have_arrived();
+        other.order.order_id == case.order.order_id && other.stuck.kind.is_export() && is_closed
+    };
+    let obstacle = match action {
+        _ if token != case.token() => Some("It was attempted again after you selected it."),
+        Action::Retry if !case.safety.is_safe() => Some(case.safety.text()),
+        Action::Close if case.safety.may_have_arrived() => Some("It may have arrived. Decide on the order's page."),
+        Action::Close if case.is_below && !all.iter().any(closes_its_order) => Some(case.safety.text()),
+        Action::Retry | Action::Close => None,
+    };
+    Selected {
+        token: token.to_owned(),
+        order_id: Some(case.order.order_id.clone()),
+        number: case.order.number.clone(),
+        customer: case.order.customer.clone(),
+        summary: format!("{}: {}", case.summary(), case.stuck.detail),
+        target: Target::Operation { operation_id: case.stuck.operation_id.clone(), since: case.seen_at() },
+        obstacle,
+    }
+}
+
+fn of_shop_case(case: &ShopCase, action: Action) -> Selected {
+    let obstacle = match action {
+        Action::Retry if !case.allows_recheck => Some("There is nothing to retry. Close it when it is dealt with."),
+        Action::Close if case.is_being_retried() => Some("It is retried automatically, and closing would discard it."),
+        Action::Retry | Action::Close => None,
+    };
+    Selected {
+        token: case.entry.issue_id.clone(),
+        order_id: case.entry.order_id.clone(),
+        number: if case.number.is_empty() { case.entry.channel.clone() } else { case.number.clone() },
+        customer: case.customer.clone(),
+        summary: case.entry.text(),
+        target: Target::ShopIssue { issue_id: case.entry.issue_id.clone() },
+        obstacle,
+    }
+}

@@ -1,0 +1,151 @@
+//! Shop issues as the desk shows them: with their order, the changed values and the actions that can
+//! work.
+
+use model::order::diff::{Difference, Field};
+
+use crate::db::{Db, DbError};
+use crate::desk::display::DisplayTime;
+use crate::desk::links::{Links, Sites};
+use crate::desk::queries::{self, Entry};
+use crate::issues::{Issue, IssueCode, ShopEntry};
+
+/// The open issues of one order of a shop, or one issue of the shop itself.
+pub struct ShopCase {
+    /// The issues.
+    pub entry: ShopEntry,
+    /// The order number, or empty if there is no order.
+    pub number: String,
+    /// The customer's name, or empty.
+    pub customer: String,
+    /// The formatted total, or empty.
+    pub total: String,
+    /// The order's pages elsewhere.
+    pub links: Links,
+    /// Whether the order can be evaluated again.
+    pub allows_recheck: bool,
+}
+
+/// Builds the cases of these entries.
+pub fn read(db: &mut Db, tenant_id: &str, entries: Vec<ShopEntry>) -> Result<Vec<ShopCase>, DbError> {
+    let ids: Vec<&str> = entries.iter().filter_map(|entry| entry.order_id.as_deref()).collect();
+    let (orders, sites) = (queries::entries(db, tenant_id, &ids)?, Sites::read(db, tenant_id)?);
+    let case = |entry: ShopEntry| {
+        let order = entry.order_id.as_ref().and_then(|id| orders.get(id));
+        ShopCase::new(entry, order, &sites)
+    };
+    Ok(entries.into_iter().map(case).collect())
+}
+
+impl ShopCase {
+    fn new(entry: ShopEntry, order: Option<&Entry>, sites: &Sites) -> ShopCase {
+        let (summary, external_id) = (entry.summary.clone(), entry.external_order_id.as_deref());
+        let mut links = match order {
+            Some(order) => sites.links(order, false),
+            None => Links { shop: external_id.and_then(|id| sites.in_shop(&entry.channel, id)), erp: None },
+        };
+        // This link comes from the shop, and a browser would also follow `javascript:`.
+        let reported = summary.link.filter(|link| link.starts_with("https://") || link.starts_with("http://"));
+        links.shop = links.shop.or(reported);
+        let has_shop_order = external_id.is_some() && sites.shop(&entry.channel).is_some();
+        let number = summary.number.or(order.map(|order| order.number.clone()));
+        ShopCase {
+            number: number.or(external_id.map(str::to_owned)).unwrap_or_default(),
+            customer: summary.customer.or(order.map(|order| order.customer.clone())).unwrap_or_default(),
+            total: summary.amount.or(order.map(|order| order.total.clone())).unwrap_or_default(),
+            links,
+            allows_recheck: has_shop_order && entry.issues.iter().any(|issue| issue.code.is_of_inbox()),
+            entry,
+        }
+    }
+
+    /// Since when it has needed attention.
+    pub fn since(&self) -> DisplayTime {
+        DisplayTime(self.entry.since)
+    }
+
+    /// What the most important issue is about.
+    pub fn topic(&self) -> &'static str {
+        topic(self.entry.code())
+    }
+
+    /// Whether closing it would discard a webhook that is still being retried.
+    pub fn is_being_retried(&self) -> bool {
+        self.entry.issues.iter().any(|issue| issue.code.is_failure())
+    }
+
+    /// The text of each issue. Changed values are left to [`ShopCase::changes`].
+    pub fn texts(&self) -> Vec<String> {
+        let text = |issue: &Issue| {
+            if issue.params.changes.is_empty() { issue.text() } else { issue.clone().value("see the table").text() }
+        };
+        self.entry.issues.iter().map(text).filter(|text| !text.is_empty()).collect()
+    }
+
+    /// The changed values, each with its label.
+    pub fn changes(&self) -> Vec<(String, &Difference)> {
+        let changes = self.entry.issues.iter().flat_map(|issue| &issue.params.changes);
+        changes.map(|change| (label(change), change)).collect()
+    }
+}
+
+fn label(Difference { field, line, .. }: &Difference) -> String {
+    let name = match field {
+        Field::Quantity => "Quantity",
+        Field::Price => "Price",
+        Field::Product => "Product",
+        Field::Sku => "SKU",
+        Field::Options => "Options",
+        Field::Total => "Total",
+        Field::ShippingAddress => "Shipping address",
+        Field::BillingAddress => "Billing address",
+        Field::Contact => "Contact",
+        Field::CompanyNumbers => "Company numbers",
+        Field::PickupPoint => "Pickup point",
+        Field::Note => "Customer's note",
+        Field::Hold => "Payment method",
+    };
+    if line.is_empty() { name.to_owned() } else { format!("{name} of {line}") }
+}
+
+/// The heading under which the issues with this code are listed.
+fn topic(code: IssueCode) -> &'static str {
+    use IssueCode as C;
+    match code {
+        C::InternalError | C::ShopKeyRevoked | C::EventUnreadable => "A webhook could not be processed",
+        C::StaleSnapshot | C::OrderIdReused | C::OrderUnreadable | C::OrderIncomplete | C::ImportRejected => {
+            "The shop's order could not be imported"
+        }
+        C::UnknownStatus
+        | C::PurchaseDateUnknown
+        | C::PurchaseBackdated
+        | C::DeletedBeforeImport
+        | C::MissingAfterRestore
+        | C::ImportUnconfirmed => "It is unclear whether to import the order",
+        C::OrderChanged | C::ChangeConflict | C::ChangeReverted | C::ChangeRejected => {
+            "A change has not reached the ERP"
+        }
+        C::OrderDeleted
+        | C::OrderReopened
+        | C::ReopenWaiting
+        | C::CancelRejected
+        | C::CancelledAfterShipping
+        | C::ReopenedInErp => "The shop and the ERP disagree about a cancellation",
+        C::PaymentFailed
+        | C::PaymentAwaitingOrder
+        | C::PaymentAwaitingRefund
+        | C::PaymentMismatch
+        | C::PaymentNotSent => "A payment needs attention",
+        C::RefundedGoodsOpen
+        | C::RefundedButShipped
+        | C::RefundedExceptGiftCard
+        | C::RefundAwaitingDetails
+        | C::RefundNotSent
+        | C::RefundsUnreadable
+        | C::RefundsHidden
+        | C::RefundMissing
+        | C::RefundDeleted
+        | C::PaidNotRefunded => "A refund needs attention",
+        C::ShortDelivery | C::GoodsReturned | C::ParcelNotRecorded => "A delivery needs attention",
+        C::StockUnknown | C::StockRejected => "Some stock is not synced",
+    }
+}

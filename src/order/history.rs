@@ -1,0 +1,241 @@
+//! The history of an order, as the API and the desk show it: commands, payments, refunds,
+//! shipments, emails, delivery attempts and operator decisions.
+//!
+//! Payments, refunds and shipments are kept as long as their order. The other events belong to an
+//! operation, and disappear when its key retention ends.
+
+use std::collections::HashSet;
+
+use diesel::dsl::exists;
+use diesel::prelude::*;
+
+use crate::db::schema::{messages, operations, orders, outbox, payments};
+use crate::db::{self, Db, DbError};
+use crate::idempotency::operation::{Status, retained};
+use crate::on_db;
+use crate::outbox::{Kind, attempt};
+use crate::store::audit_log::{self, Decision};
+use crate::store::connection::outcome::Outcome;
+use crate::store::mail::{self, Message};
+use crate::store::order;
+use crate::store::payment::{Payment, PaymentRow};
+use crate::store::refund::{self, Refund};
+use crate::store::shipment::{self, Shipment};
+
+/// An event in an order's history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// When it happened. For an attempt, when it started.
+    pub at: db::Timestamp,
+    /// The related operation. For a decision, the operation that was resolved or retried.
+    pub operation_id: String,
+    /// The type and details of the event.
+    pub data: EventData,
+}
+
+/// The type and details of an [`Event`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EventData {
+    /// A command that concerned the order. One that recorded a payment, refund, shipment, email or
+    /// decision appears as that event instead, unless it was rejected.
+    Command {
+        /// The command name, such as `orders.create`.
+        name: String,
+        /// The client that sent it.
+        client_id: String,
+        /// The current status of its operation.
+        status: Status,
+        /// The error code, if it failed.
+        error: Option<String>,
+    },
+    /// A payment was recorded.
+    Payment {
+        /// The payment id.
+        payment_id: String,
+        /// The client that reported it.
+        client_id: String,
+        /// The payment.
+        payment: Payment,
+    },
+    /// A refund was recorded.
+    Refund {
+        /// The refund id.
+        refund_id: String,
+        /// The client that reported it.
+        client_id: String,
+        /// The refund.
+        refund: Refund,
+    },
+    /// A shipment was recorded.
+    Shipment {
+        /// The shipment id.
+        shipment_id: String,
+        /// The client that reported it.
+        client_id: String,
+        /// The shipment, with its current tracking data.
+        shipment: Shipment,
+    },
+    /// An email to the customer was queued.
+    Mail {
+        /// The message id.
+        message_id: String,
+        /// The client that requested it.
+        client_id: String,
+        /// The template name.
+        template: String,
+        /// The current delivery status.
+        status: mail::Status,
+    },
+    /// An attempt to deliver an outbox message.
+    Attempt {
+        /// The message type, which implies the destination.
+        kind: Kind,
+        /// The attempt number, starting at 1 for each message.
+        number: i32,
+        /// When it ended; `None` while it is in progress.
+        ended_at: Option<db::Timestamp>,
+        /// The outcome; `None` while it is in progress.
+        outcome: Option<Outcome>,
+        /// A human-readable result, quoting the receiver if it gave a reason.
+        detail: Option<String>,
+    },
+    /// An operator's decision about a message, made through the API, the desk or the CLI.
+    Decision(Decision),
+}
+
+/// The events of an order, oldest first, or `None` if the order does not exist.
+pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Vec<Event>>, DbError> {
+    db.snapshot(|db| {
+        let order_exists: bool = on_db!(&mut *db, conn => diesel::select(exists(orders::table.find((tenant_id, order_id))))
+            .get_result(conn))?;
+        if !order_exists {
+            return Ok(None);
+        }
+        let order = (tenant_id, order_id);
+        let commands = commands(db, order)?;
+        let operation_ids: Vec<String> = commands.iter().map(|event| event.operation_id.clone()).collect();
+        let decisions = audit_log::about(db, tenant_id, &operation_ids)?;
+        let mut covered: HashSet<String> = decisions.iter().map(|(_, decision)| decision.decision_id.clone()).collect();
+        let mut events = payments(db, order)?;
+        events.extend(refunds(db, order)?);
+        events.extend(shipments(db, order)?);
+        events.extend(mails(db, tenant_id, &operation_ids)?);
+        covered.extend(events.iter().map(|event| event.operation_id.clone()));
+        events.extend(commands.into_iter().filter(|command| !covered.contains(&command.operation_id)));
+        events.extend(decisions.into_iter().map(|(operation_id, decision)| Event {
+            at: decision.at,
+            operation_id,
+            data: EventData::Decision(decision),
+        }));
+        events.extend(attempts(db, tenant_id, &operation_ids)?);
+        // The sort is stable, so a cause stays ahead of an effect with the same timestamp.
+        events.sort_by_key(|event| event.at);
+        Ok(Some(events))
+    })
+}
+
+/// Only this many of the newest commands and payments are listed, because a client can send any
+/// number.
+const MAX_EVENTS: i64 = 500;
+
+fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+    let rows: Vec<(db::Timestamp, String, String, String, Status, Option<String>)> = on_db!(db, conn => operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(operations::order_id.eq(order_id))
+        .filter(retained())
+        .order((operations::created_at.desc(), operations::operation_id.desc()))
+        .limit(MAX_EVENTS)
+        .select((
+            operations::created_at,
+            operations::operation_id,
+            operations::command,
+            operations::client_id,
+            operations::status,
+            operations::error,
+        ))
+        .load(conn))?;
+    let event = |(at, operation_id, name, client_id, status, error)| Event {
+        at,
+        operation_id,
+        data: EventData::Command { name, client_id, status, error },
+    };
+    Ok(rows.into_iter().rev().map(event).collect())
+}
+
+fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+    let rows: Vec<PaymentRow> = on_db!(db, conn => payments::table
+        .filter(payments::tenant_id.eq(tenant_id))
+        .filter(payments::order_id.eq(order_id))
+        .order(payments::payment_id.desc())
+        .limit(MAX_EVENTS)
+        .select(PaymentRow::as_select())
+        .load(conn))?;
+    let event = |row: PaymentRow| {
+        let payment = order::read(&row.document)?;
+        let data = EventData::Payment { payment_id: row.payment_id, client_id: row.client_id, payment };
+        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
+    };
+    rows.into_iter().rev().map(event).collect()
+}
+
+fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+    let rows = refund::of_order(db, tenant_id, order_id)?.into_iter();
+    rows.map(|row| {
+        let refund = order::read(&row.document)?;
+        let data = EventData::Refund { refund_id: row.refund_id, client_id: row.client_id, refund };
+        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
+    })
+    .collect()
+}
+
+fn shipments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+    let rows = shipment::of_orders(db, tenant_id, &[order_id])?.into_iter();
+    rows.map(|row| {
+        let shipment = order::read(&row.document)?;
+        let data = EventData::Shipment { shipment_id: row.shipment_id, client_id: row.client_id, shipment };
+        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
+    })
+    .collect()
+}
+
+/// The emails that these operations queued. An email shares its id with its outbox message.
+fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
+    let rows: Vec<Message> = on_db!(db, conn => messages::table
+        .inner_join(outbox::table.on(outbox::tenant_id
+            .eq(messages::tenant_id)
+            .and(outbox::message_id.eq(messages::message_id))))
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::operation_id.eq_any(operation_ids))
+        .order(messages::message_id)
+        .select(Message::as_select())
+        .load(conn))?;
+    let event = |row: Message| Event {
+        at: row.created_at,
+        operation_id: row.operation_id,
+        data: EventData::Mail {
+            message_id: row.message_id,
+            client_id: row.client_id,
+            template: row.template,
+            status: row.status,
+        },
+    };
+    Ok(rows.into_iter().map(event).collect())
+}
+
+fn attempts(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
+    let sent: Vec<(String, String, Kind)> = on_db!(&mut *db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::operation_id.eq_any(operation_ids))
+        .filter(outbox::kind.eq_any(Kind::known()))
+        .select((outbox::message_id, outbox::operation_id, outbox::kind))
+        .load(conn))?;
+    let message_ids: Vec<String> = sent.iter().map(|(message_id, ..)| message_id.clone()).collect();
+    let attempts = attempt::of_messages(db, tenant_id, &message_ids)?;
+    let event = |attempt: attempt::Attempt| {
+        let (_, operation_id, kind) = sent.iter().find(|(message_id, ..)| *message_id == attempt.message_id)?;
+        let attempt::Attempt { number, ended_at, outcome, detail, .. } = attempt;
+        let data = EventData::Attempt { kind: *kind, number, ended_at, outcome, detail };
+        Some(Event { at: attempt.started_at, operation_id: operation_id.clone(), data })
+    };
+    Ok(attempts.into_iter().filter_map(event).collect())
+}

@@ -1,0 +1,306 @@
+//! A tenant's connections to its ERP, its mail server and its shops. They are stored in the
+//! database, so they can change while the service runs. A row holds the name of the secret's
+//! environment variable, never the secret.
+
+use std::time::Duration;
+
+use connector::erp::mapping::Mappings;
+use diesel::prelude::*;
+
+use crate::db::schema::connections;
+use crate::db::{self, Clock, Db, DbError};
+use crate::store::connection::outcome::Outcome;
+use crate::{locked_on_db, on_db};
+
+mod destination;
+pub mod outcome;
+pub mod poll;
+
+pub(crate) use connector::deadline;
+pub use connector::erp::none::KIND as NO_ERP;
+pub use destination::Destination;
+
+/// The log target of circuit breaker changes. Operators filter by it.
+const CONNECTION_LOG: &str = "order_service::connection";
+
+/// A destination's settings and circuit breaker.
+#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
+#[diesel(table_name = connections)]
+pub struct Connection {
+    /// The tenant.
+    pub tenant_id: String,
+    /// Where its messages go.
+    pub destination: Destination,
+    /// The connector, such as `webhook` or `smtp`.
+    pub kind: String,
+    /// The destination's URL, if the kind needs one.
+    pub url: Option<String>,
+    /// The name of the environment variable that holds the secret.
+    pub secret_name: Option<String>,
+    /// The connector's options, as a JSON object.
+    pub options: String,
+    /// The stored [`Mappings`] of an ERP.
+    pub mappings: String,
+    /// Since when an operator has paused it. Nothing is sent or polled meanwhile.
+    pub paused_at: Option<db::Timestamp>,
+    /// The circuit breaker's count of consecutive failures.
+    pub failures: i32,
+    /// Until when the circuit breaker is open.
+    pub paused_until: Option<db::Timestamp>,
+    /// Why it is open, for operators.
+    pub pause_reason: Option<String>,
+    /// The outcome that opened it.
+    pub pause_outcome: Option<Outcome>,
+    /// When the outage began. A delivery clears this; new settings do not.
+    pub resting_since: Option<db::Timestamp>,
+    /// The last failure that counted against the connection. It stays after an outage.
+    pub last_error: Option<String>,
+    /// When that was.
+    pub last_error_at: Option<db::Timestamp>,
+    /// When a probe last timed out. The destination may have been frozen until then, holding
+    /// earlier requests.
+    pub stalled_at: Option<db::Timestamp>,
+    /// When the database was last restored. The ERP may have orders that the backup lacks.
+    pub restored_at: Option<db::Timestamp>,
+    /// Up to when the ERP's shipments and cancellations have been fetched.
+    pub polled_until: Option<db::Timestamp>,
+    /// Why the last poll of the ERP failed, for operators. Delivery is not affected.
+    pub poll_fault: Option<String>,
+    /// When an operator created or last changed it.
+    pub created_at: db::Timestamp,
+    /// When its settings, its pause or its circuit breaker last changed.
+    pub updated_at: db::Timestamp,
+}
+
+impl<'a> From<&'a Connection> for connector::Settings<'a> {
+    fn from(connection: &'a Connection) -> Self {
+        connector::Settings {
+            tenant_id: &connection.tenant_id,
+            kind: &connection.kind,
+            url: connection.url.as_deref(),
+            secret_name: connection.secret_name.as_deref(),
+            options: &connection.options,
+            mappings: &connection.mappings,
+        }
+    }
+}
+
+/// The tenant's connection to a destination.
+pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, DbError> {
+    let found = on_db!(db, conn => connections::table
+        .find((tenant_id, destination))
+        .select(Connection::as_select())
+        .first(conn)
+        .optional());
+    Ok(found?)
+}
+
+/// The tenant's connections: ERP, mail server, then shops.
+pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, DbError> {
+    let found = on_db!(db, conn => connections::table
+        .filter(connections::tenant_id.eq(tenant_id))
+        // A newer version may know other destinations.
+        .filter(connections::destination.eq_any(Destination::FIXED).or(connections::destination.like("shop:%")))
+        .order(connections::destination)
+        .select(Connection::as_select())
+        .load(conn));
+    Ok(found?)
+}
+
+/// The destinations to list, given [`all`] connections: ERP and mail server, connected or not, and
+/// the shops that are notified.
+pub fn listed_destinations(all: &[Connection]) -> impl Iterator<Item = Destination> {
+    let shops = all.iter().filter(|connection| connection.destination.is_shop() && connection.kind != NO_ERP);
+    Destination::CONNECTED.iter().copied().chain(shops.map(|connection| connection.destination))
+}
+
+/// An unavailable connection: tenant, destination, start of the outage, last update, and cause.
+pub type Outage = (String, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
+
+/// The unavailable connections of all tenants.
+pub fn unavailable(db: &mut Db) -> Result<Vec<Outage>, DbError> {
+    let found = on_db!(db, conn => connections::table
+        .filter(connections::paused_until.is_not_null())
+        .select((
+            connections::tenant_id,
+            connections::destination,
+            connections::resting_since,
+            connections::updated_at,
+            connections::pause_outcome,
+        ))
+        .load(conn));
+    Ok(found?)
+}
+
+/// Locks the connection that `destination` uses, and returns it with the database time.
+pub fn lock(
+    db: &mut Db,
+    tenant_id: &str,
+    destination: Destination,
+) -> Result<Option<(Connection, db::Timestamp)>, DbError> {
+    let found = locked_on_db!(
+        db,
+        connections::table.find((tenant_id, destination.connection())).select((Connection::as_select(), Clock)),
+        (conn, rows) => rows.first(conn).optional()
+    );
+    Ok(found?.map(|(connection, now): (Connection, _)| (Connection { destination, ..connection }, now)))
+}
+
+/// When the database was restored, if that was less than `window` ago.
+pub fn restored_within(db: &mut Db, tenant_id: &str, window: Duration) -> Result<Option<db::Timestamp>, DbError> {
+    let Some(at) = find(db, tenant_id, Destination::Erp)?.and_then(|erp| erp.restored_at) else { return Ok(None) };
+    Ok((db.now()? < at + window).then_some(at))
+}
+
+/// Whether the tenant's ERP kind is not `none`. The kind cannot change until the caller's
+/// transaction ends.
+pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
+    let kind = connections::table.find((tenant_id, Destination::Erp)).select(connections::kind);
+    let kind: Option<String> = match db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => kind.for_key_share().first(postgres.connection()).optional()?,
+        Db::Sqlite(conn) => kind.first(conn).optional()?,
+    };
+    Ok(kind.as_deref() != Some(NO_ERP))
+}
+
+impl Connection {
+    /// A connection of this kind, without settings.
+    #[must_use]
+    pub fn new(tenant_id: &str, destination: Destination, kind: &str) -> Connection {
+        Connection {
+            tenant_id: tenant_id.to_owned(),
+            destination,
+            kind: kind.to_owned(),
+            url: None,
+            secret_name: None,
+            options: "{}".to_owned(),
+            mappings: "{}".to_owned(),
+            paused_at: None,
+            failures: 0,
+            paused_until: None,
+            pause_reason: None,
+            pause_outcome: None,
+            resting_since: None,
+            last_error: None,
+            last_error_at: None,
+            stalled_at: None,
+            restored_at: None,
+            polled_until: None,
+            poll_fault: None,
+            created_at: db::Timestamp::default(),
+            updated_at: db::Timestamp::default(),
+        }
+    }
+
+    /// Parses its mappings.
+    pub fn read_mappings(&self) -> Result<Mappings, DbError> {
+        Mappings::read(&self.mappings).map_err(|failure| DbError::Bug(failure.to_string()))
+    }
+}
+
+/// Replaces the connection in the caller's transaction, and closes its circuit breaker. Its mappings
+/// and its pause stay, unless its kind changes. Returns whether the old connection had a different address.
+pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
+    // On SQLite a transaction must begin with a write, so the clock is read afterwards.
+    let row = connections::table.find((&wanted.tenant_id, wanted.destination));
+    let before: Option<Connection> = on_db!(&mut *db, conn => diesel::delete(row)
+        .returning(Connection::as_returning())
+        .get_result(conn)
+        .optional())?;
+    let now = db.now()?;
+    let same_kind = before.as_ref().filter(|before| before.kind == wanted.kind);
+    on_db!(db, conn => diesel::insert_into(connections::table).values((
+        connections::tenant_id.eq(&wanted.tenant_id),
+        connections::destination.eq(wanted.destination),
+        connections::kind.eq(&wanted.kind),
+        connections::url.eq(&wanted.url),
+        connections::secret_name.eq(&wanted.secret_name),
+        connections::options.eq(&wanted.options),
+        connections::mappings.eq(&same_kind.unwrap_or(wanted).mappings),
+        connections::paused_at.eq(same_kind.and_then(|before| before.paused_at)),
+        connections::resting_since.eq(before.as_ref().and_then(|before| before.resting_since)),
+        connections::stalled_at.eq(before.as_ref().and_then(|before| before.stalled_at)),
+        connections::restored_at.eq(before.as_ref().and_then(|before| before.restored_at)),
+        connections::polled_until.eq(same_kind.and_then(|before| before.polled_until)),
+        connections::created_at.eq(now),
+        connections::updated_at.eq(now),
+    )).execute(conn))?;
+    let address = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
+    Ok(before.is_some_and(|before| address(&before) != address(wanted)))
+}
+
+/// The ERP database named in the options. One Odoo URL may serve several.
+fn database(options: &str) -> Option<String> {
+    let options: serde_json::Value = serde_json::from_str(options).ok()?;
+    options.get("database")?.as_str().map(ToOwned::to_owned)
+}
+
+/// Pauses a connection since a time, or resumes it. Returns `false` if there is none.
+pub fn set_paused(
+    db: &mut Db,
+    (tenant_id, destination): (&str, Destination),
+    paused_at: Option<db::Timestamp>,
+    now: db::Timestamp,
+) -> Result<bool, DbError> {
+    let row = connections::table.find((tenant_id, destination)).filter(connections::kind.ne(NO_ERP));
+    let values = (connections::paused_at.eq(paused_at), connections::updated_at.eq(now));
+    Ok(on_db!(db, conn => diesel::update(row).set(values).execute(conn))? == 1)
+}
+
+/// Stores the mappings of a tenant's ERP connection, whose row must be locked.
+pub fn save_mappings(db: &mut Db, tenant_id: &str, mappings: &Mappings) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::update(connections::table.find((tenant_id, Destination::Erp)))
+        .set(connections::mappings.eq(mappings.to_json()))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Stores the state of the circuit breaker.
+pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) -> Result<(), DbError> {
+    let its_row = (&connection.tenant_id, connection.destination.connection());
+    on_db!(db, conn => diesel::update(connections::table.find(its_row))
+        .set((
+            connections::failures.eq(connection.failures),
+            connections::paused_until.eq(connection.paused_until),
+            connections::pause_reason.eq(&connection.pause_reason),
+            connections::pause_outcome.eq(connection.pause_outcome),
+            connections::resting_since.eq(connection.resting_since),
+            connections::last_error.eq(&connection.last_error),
+            connections::last_error_at.eq(connection.last_error_at),
+            connections::stalled_at.eq(connection.stalled_at),
+            connections::updated_at.eq(now),
+        ))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Lets every misconfigured connection probe at once. `failures` is reset, or each restart would
+/// double the next delay.
+pub fn resume_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::update(connections::table
+        .filter(connections::pause_outcome.eq(Outcome::Misconfigured))
+        .filter(connections::paused_until.gt(Clock.nullable())))
+        .set((connections::paused_until.eq(Clock.nullable()), connections::failures.eq(failures)))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Logs the start and the end of an outage, once each.
+pub fn log_breaker(before: &Connection, after: &Connection) {
+    let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
+    match (before.resting_since, after.resting_since) {
+        (since, Some(now)) if since != Some(now) => log::warn!(
+            target: CONNECTION_LOG,
+            tenant:% = tenant_id, destination:%, state = "resting",
+            until:% = after.paused_until.map(db::rfc3339).unwrap_or_default(),
+            reason = after.pause_reason.as_deref().unwrap_or_default();
+            "circuit breaker opened"
+        ),
+        (Some(since), None) => log::info!(
+            target: CONNECTION_LOG,
+            tenant:% = tenant_id, destination:%, state = "working", resting_since:% = db::rfc3339(since);
+            "circuit breaker closed"
+        ),
+        _ => {}
+    }
+}

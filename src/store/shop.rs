@@ -1,0 +1,374 @@
+//! Shops that send their orders by webhook: the `shops` table, and the tables of the inbox
+//! ([`events`], [`snapshots`]).
+
+use std::time::Duration;
+
+use diesel::prelude::*;
+
+use crate::db::schema::{operations, orders, shops};
+use crate::db::{Db, DbError, Timestamp};
+use crate::store::order::{Fulfilment, OrderRow, Status};
+use crate::{on_db, text_enum};
+
+pub mod events;
+mod missed;
+pub mod retention;
+pub mod snapshots;
+pub mod stock_syncs;
+
+pub use missed::Missed;
+pub(crate) use missed::make_due;
+
+/// The route prefix of shop webhooks. The shop's `path` follows it.
+pub const WEBHOOK_PREFIX: &str = "/v1/shops/";
+
+/// The largest page size of a poll.
+pub const MAX_PAGE: i32 = 100;
+
+/// The longest channel in bytes, as in an order.
+const MAX_CHANNEL: usize = 64;
+
+/// A row of `shops`.
+#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable, Insertable)]
+#[diesel(table_name = shops, treat_none_as_default_value = false)]
+pub struct Shop {
+    /// The tenant that owns the shop.
+    pub tenant_id: String,
+    /// The channel of its orders, and the client id of its commands.
+    pub channel: String,
+    /// The random last segment of its webhook URL.
+    pub path: String,
+    /// The platform: a `ShopConnector::kind`.
+    pub kind: String,
+    /// The name of the environment variable that holds the webhook secret.
+    pub secret_name: String,
+    /// The name of the environment variable that holds the key of the shop's API.
+    pub api_key_name: Option<String>,
+    /// The base URL of the shop's API. Without it the shop is not polled.
+    pub url: Option<String>,
+    /// The connector's settings, a JSON object.
+    pub settings: String,
+    /// The API key that authorises its commands.
+    pub key_hash: String,
+    /// Since when its events are stored but not processed.
+    pub paused_at: Option<Timestamp>,
+    /// When it is polled next.
+    pub next_look_at: Timestamp,
+    /// The cursor of the poll, by the shop's clock.
+    pub seen_until: Timestamp,
+    /// When it was first connected.
+    pub created_at: Timestamp,
+    /// Why its webhooks do not arrive, for the operator.
+    pub webhook_fault: Option<String>,
+    /// When that began.
+    pub webhook_fault_since: Option<Timestamp>,
+    /// Whether the error is that the shop has disabled a webhook. Only a poll clears it.
+    pub webhook_disabled: bool,
+    /// Why its last poll failed, for the operator.
+    pub catch_up_fault: Option<String>,
+    /// When polls began to fail.
+    pub catch_up_fault_since: Option<Timestamp>,
+    /// The page size of its polls, reduced while the shop is slow.
+    pub page_size: i32,
+    /// The `created_at` of the last open order that was compared with the shop.
+    pub compared_until: Option<Timestamp>,
+}
+
+text_enum! {
+    /// How a shop's orders reach the service.
+    pub enum Intake {
+        /// The shop sends them.
+        Webhook = "webhook",
+        /// The service polls the shop.
+        CatchUp = "catch_up",
+    }
+}
+
+impl Shop {
+    /// Identifies the shop among those of all tenants.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.tenant_id, self.channel)
+    }
+
+    /// The current errors of its webhooks and its poll, each with its start time.
+    pub fn errors(&self) -> impl Iterator<Item = (Intake, &str, Timestamp)> {
+        let all = [
+            (Intake::Webhook, &self.webhook_fault, self.webhook_fault_since),
+            (Intake::CatchUp, &self.catch_up_fault, self.catch_up_fault_since),
+        ];
+        all.into_iter().filter_map(|(intake, error, since)| Some((intake, error.as_deref()?, since?)))
+    }
+
+    /// The key of one of its orders.
+    #[must_use]
+    pub fn order_key(&self, external_order_id: &str) -> OrderKey {
+        OrderKey::new(&self.tenant_id, &self.channel, external_order_id)
+    }
+}
+
+/// Identifies an order of a shop, whether or not it was imported.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OrderKey {
+    /// The tenant of the shop.
+    pub tenant_id: String,
+    /// The channel of the shop.
+    pub channel: String,
+    /// The shop's id of the order.
+    pub external_order_id: String,
+}
+
+impl OrderKey {
+    /// A key from its parts.
+    #[must_use]
+    pub fn new(tenant_id: &str, channel: &str, external_order_id: &str) -> OrderKey {
+        OrderKey {
+            tenant_id: tenant_id.to_owned(),
+            channel: channel.to_owned(),
+            external_order_id: external_order_id.to_owned(),
+        }
+    }
+
+    /// The key under which the issues of one of our orders are stored. Our own id stands in for a
+    /// missing external one.
+    #[must_use]
+    pub fn of_issues(tenant_id: &str, order: &OrderRow) -> OrderKey {
+        OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_ref().unwrap_or(&order.order_id))
+    }
+
+    /// The key of one of our orders, if it has an external id.
+    #[must_use]
+    pub fn of(tenant_id: &str, order: &OrderRow) -> Option<OrderKey> {
+        Some(OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_deref()?))
+    }
+}
+
+/// Whether a shop can have this channel, which becomes part of its idempotency keys.
+#[must_use]
+pub fn is_channel(name: &str) -> bool {
+    (1..=MAX_CHANNEL).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// A new shop with a random path. It is not stored yet, and has no API key.
+pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: &str, secret_name: &str) -> Result<Shop, DbError> {
+    let now = db.now()?;
+    Ok(Shop {
+        key_hash: String::new(),
+        tenant_id: tenant_id.to_owned(),
+        channel: channel.to_owned(),
+        path: uuid::Uuid::new_v4().simple().to_string(),
+        kind: kind.to_owned(),
+        secret_name: secret_name.to_owned(),
+        api_key_name: None,
+        url: None,
+        settings: "{}".to_owned(),
+        paused_at: None,
+        next_look_at: now,
+        seen_until: now,
+        created_at: now,
+        webhook_fault: None,
+        webhook_fault_since: None,
+        webhook_disabled: false,
+        catch_up_fault: None,
+        catch_up_fault_since: None,
+        page_size: MAX_PAGE,
+        compared_until: None,
+    })
+}
+
+/// Inserts or replaces a shop's row, in the caller's transaction.
+pub(crate) fn replace(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+    let row = shops::table.find((&shop.tenant_id, &shop.channel));
+    on_db!(&mut *db, conn => diesel::delete(row).execute(conn))?;
+    on_db!(db, conn => diesel::insert_into(shops::table).values(shop).execute(conn))?;
+    Ok(())
+}
+
+/// Pauses a shop's import since a time, or resumes it. Returns `false` if there is no such shop.
+pub fn set_paused(
+    db: &mut Db,
+    (tenant_id, channel): (&str, &str),
+    paused_at: Option<Timestamp>,
+) -> Result<bool, DbError> {
+    // It is polled as soon as it is resumed: the polls after an outage skip paused shops.
+    let values = (shops::paused_at.eq(paused_at), shops::next_look_at.eq(db.now()?));
+    Ok(on_db!(db, conn => diesel::update(shops::table.find((tenant_id, channel))).set(values).execute(conn))? == 1)
+}
+
+/// The shop of a channel.
+pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>, DbError> {
+    let row = shops::table.find((tenant_id, channel));
+    Ok(on_db!(db, conn => row.select(Shop::as_select()).first(conn).optional())?)
+}
+
+/// Queues a fetch of an order from its shop. Returns `false` if there is no shop with an API.
+pub fn request_fetch(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+    let has_api = find(db, tenant_id, &order.channel)?.is_some_and(|shop| shop.url.is_some());
+    let Some(key) = OrderKey::of(tenant_id, order).filter(|_| has_api) else { return Ok(false) };
+    events::enqueue(db, &key, events::Source::Fetch, String::new())?;
+    Ok(true)
+}
+
+/// The shop with this webhook path.
+pub fn find_by_path(db: &mut Db, path: &str) -> Result<Option<Shop>, DbError> {
+    Ok(on_db!(db, conn => shops::table.filter(shops::path.eq(path)).select(Shop::as_select()).first(conn).optional())?)
+}
+
+/// Every shop, ordered by tenant and channel.
+pub fn all(db: &mut Db) -> Result<Vec<Shop>, DbError> {
+    Ok(on_db!(db, conn => shops::table.order((shops::tenant_id, shops::channel)).select(Shop::as_select()).load(conn))?)
+}
+
+/// The shops of a tenant, ordered by channel.
+pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, DbError> {
+    Ok(on_db!(db, conn => shops::table
+        .filter(shops::tenant_id.eq(tenant_id))
+        .order(shops::channel)
+        .select(Shop::as_select())
+        .load(conn))?)
+}
+
+/// The shops that have an event due and are not paused.
+pub fn with_events_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
+    let due = events::channels_due(db)?;
+    if due.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut found: Vec<Shop> = on_db!(db, conn => shops::table
+        .filter(shops::tenant_id.eq_any(due.iter().map(|(tenant_id, _)| tenant_id)))
+        .filter(shops::paused_at.is_null())
+        .select(Shop::as_select())
+        .load(conn))?;
+    found
+        .retain(|shop| due.iter().any(|(tenant_id, channel)| *tenant_id == shop.tenant_id && *channel == shop.channel));
+    Ok(found)
+}
+
+/// The shops whose next poll is due.
+pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
+    let now = db.now()?;
+    Ok(on_db!(db, conn => shops::table
+        .filter(shops::url.is_not_null())
+        .filter(shops::paused_at.is_null())
+        .filter(shops::next_look_at.le(now))
+        .select(Shop::as_select())
+        .load(conn))?)
+}
+
+/// Claims a due poll by scheduling the next one. Returns the current row, or `None` if another
+/// process was first.
+pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option<Shop>, DbError> {
+    let now = db.now()?;
+    let due = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.le(now));
+    Ok(on_db!(db, conn => diesel::update(due)
+        .set(shops::next_look_at.eq(now + interval))
+        .returning(Shop::as_select())
+        .get_result(conn)
+        .optional())?)
+}
+
+/// Schedules a poll after `delay`, unless one is due earlier.
+pub fn poll_after(db: &mut Db, shop: &Shop, delay: Duration) -> Result<(), DbError> {
+    let at = db.now()? + delay;
+    let later = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.gt(at));
+    on_db!(db, conn => diesel::update(later).set(shops::next_look_at.eq(at)).execute(conn))?;
+    Ok(())
+}
+
+/// Saves the poll's cursor, unless `shop set` has rewound it or changed the settings since `shop`
+/// was read.
+pub fn save_cursor(db: &mut Db, shop: &Shop, until: Timestamp) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::update(shops::table
+        .find((&shop.tenant_id, &shop.channel))
+        .filter(shops::seen_until.ge(shop.seen_until))
+        .filter(shops::seen_until.ne(until))
+        .filter(shops::settings.eq(&shop.settings)))
+        .set(shops::seen_until.eq(until))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Sets the page size of future polls.
+pub fn set_page_size(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbError> {
+    if page_size != shop.page_size {
+        let row = shops::table.find((&shop.tenant_id, &shop.channel));
+        on_db!(db, conn => diesel::update(row).set(shops::page_size.eq(page_size)).execute(conn))?;
+    }
+    Ok(())
+}
+
+/// Sets or clears the webhook error. `disabled` is the new [`Shop::webhook_disabled`].
+pub fn set_webhook_error(db: &mut Db, shop: &Shop, error: Option<&str>, disabled: bool) -> Result<(), DbError> {
+    let error = error.map(connector::outcome::storable);
+    if shop.webhook_fault == error {
+        return Ok(());
+    }
+    let since = if error.is_some() { Some(shop.webhook_fault_since.unwrap_or(db.now()?)) } else { None };
+    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
+        .set((shops::webhook_fault.eq(error), shops::webhook_fault_since.eq(since), shops::webhook_disabled.eq(disabled)))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Sets or clears the poll error.
+pub fn set_poll_error(db: &mut Db, shop: &Shop, error: Option<&str>) -> Result<(), DbError> {
+    let error = error.map(connector::outcome::storable);
+    if shop.catch_up_fault == error {
+        return Ok(());
+    }
+    let since = if error.is_some() { Some(shop.catch_up_fault_since.unwrap_or(db.now()?)) } else { None };
+    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
+        .set((shops::catch_up_fault.eq(error), shops::catch_up_fault_since.eq(since)))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// The shop's ids of the next `limit` orders that are not shipped yet and younger than `max_age`.
+/// Successive calls rotate through all of them.
+pub fn next_open_orders(db: &mut Db, shop: &Shop, max_age: Duration, limit: u8) -> Result<Vec<String>, DbError> {
+    let oldest = db.now()? - max_age;
+    let found: Vec<(Timestamp, String)> = on_db!(&mut *db, conn => orders::table
+        .filter(orders::tenant_id.eq(&shop.tenant_id))
+        .filter(orders::channel.eq(&shop.channel))
+        .filter(orders::created_at.gt(shop.compared_until.map_or(oldest, |until| until.max(oldest))))
+        .filter(orders::status.eq_any([Status::Accepted, Status::Confirmed]))
+        .filter(orders::fulfilment.ne(Fulfilment::Shipped))
+        .filter(orders::external_order_id.is_not_null())
+        .order(orders::created_at)
+        .limit(limit.into())
+        .select((orders::created_at, orders::external_order_id.assume_not_null()))
+        .load(conn))?;
+    let until = found.last().filter(|_| found.len() == usize::from(limit)).map(|(created_at, _)| *created_at);
+    if until != shop.compared_until {
+        let row = shops::table.find((&shop.tenant_id, &shop.channel));
+        on_db!(db, conn => diesel::update(row).set(shops::compared_until.eq(until)).execute(conn))?;
+    }
+    Ok(found.into_iter().map(|(_, id)| id).collect())
+}
+
+/// When a client other than the shop changed the order, if that is the order's current content.
+/// `commands` are the names of the commands that change orders.
+pub fn corrected_at(
+    db: &mut Db,
+    key: &OrderKey,
+    order: &OrderRow,
+    commands: &[&str],
+) -> Result<Option<Timestamp>, DbError> {
+    Ok(on_db!(db, conn => operations::table
+        .find((&key.tenant_id, &order.operation_id))
+        .filter(operations::client_id.ne(&key.channel))
+        .filter(operations::command.eq_any(commands))
+        .select(operations::created_at)
+        .first(conn)
+        .optional())?)
+}
+
+/// Whether a command with this name has changed the order, as far as its key is still retained.
+pub fn has_executed(db: &mut Db, key: &OrderKey, order: &OrderRow, command: &str) -> Result<bool, DbError> {
+    let executed = operations::table
+        .filter(operations::tenant_id.eq(&key.tenant_id))
+        .filter(operations::order_id.eq(&order.order_id))
+        .filter(operations::command.eq(command))
+        .filter(operations::reply_status.lt(400));
+    Ok(on_db!(db, conn => diesel::select(diesel::dsl::exists(executed)).get_result(conn))?)
+}

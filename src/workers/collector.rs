@@ -1,0 +1,139 @@
+//! The metrics collector. Once a minute it reads the database-wide gauges, so that a scrape never
+//! queries the database.
+//!
+//! Each query uses an index, and its cost depends on the pending work, not on the size of the
+//! tables.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use diesel::dsl::min;
+use diesel::prelude::*;
+
+use crate::db::schema::{operations, tenants};
+use crate::db::{self, Db, DbError, Pool};
+use crate::store::connection::outcome::Outcome;
+use crate::store::connection::{self, poll};
+use crate::store::order::channels;
+use crate::store::shop;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::gauge::{self, Gauge, Sample};
+use crate::{issues, on_db, outbox, workers};
+
+/// How often the gauges are refreshed.
+const INTERVAL: Duration = Duration::from_mins(1);
+
+/// The maximum number of tenants, and of channels, with their own label value. This bounds the
+/// cardinality.
+const MAX_LABELS: usize = 100;
+
+/// The label value that the others share.
+const OTHER: &str = "other";
+
+/// The maximum number of channels queried per tenant.
+const CHANNELS: usize = 2 * MAX_LABELS;
+
+/// Refreshes the gauges now and once a minute, until the future is dropped. They keep their values
+/// while the database is unavailable.
+pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
+    let collect = async || pool.run(read).await.map(|samples| metrics.set_gauges(&samples));
+    workers::every("metrics collector", INTERVAL, collect).await;
+}
+
+/// Reads every gauge.
+pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
+    let now = db.now()?;
+    let names = TenantLabels::read(db)?;
+    let mut samples = vec![sample(&gauge::READ, [], seconds(now))];
+    for backlog in outbox::backlog(db)? {
+        let labels = [names.of(&backlog.tenant_id), backlog.destination];
+        samples.push(sample(&gauge::WAITING, labels.clone(), backlog.messages));
+        samples.extend(backlog.oldest.map(|oldest| sample(&gauge::OLDEST, labels, seconds(oldest))));
+    }
+    let (mut channels, mut due) = (Vec::new(), Vec::new());
+    for tenant_id in &names.tenants {
+        let found = channels::list(db, tenant_id, CHANNELS)?;
+        channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
+        due.extend(oldest_due(db, tenant_id)?);
+        let (stuck, labels) = (issues::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
+        samples.push(sample(&gauge::STUCK, labels.clone(), stuck.count));
+        samples.push(sample(&gauge::STUCK_REFUNDS, labels.clone(), issues::count_refunds(db, tenant_id)?));
+        samples.extend(stuck.oldest.map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))));
+    }
+    for shop in shop::all(db)? {
+        for (way, _, since) in shop.errors() {
+            let labels = [names.of(&shop.tenant_id), shop.channel.clone(), way.as_str().to_owned()];
+            samples.push(sample(&gauge::SHOP_ERROR, labels, seconds(since)));
+        }
+    }
+    for (tenant_id, destination, since, changed, why) in connection::unavailable(db)? {
+        let why = why.map_or("unknown", Outcome::as_str).to_owned();
+        let labels = [names.of(&tenant_id), destination, why];
+        samples.push(sample(&gauge::CIRCUIT_OPEN, labels, seconds(since.unwrap_or(changed))));
+    }
+    for (tenant_id, until) in poll::progress(db)? {
+        samples.extend(until.map(|until| sample(&gauge::ERP_POLLED, [names.of(&tenant_id)], seconds(until))));
+    }
+    for sync in shop::stock_syncs::all(db)? {
+        let labels = [names.of(&sync.tenant_id), sync.channel];
+        let synced_at = sync.synced_at.map_or(sync.enabled_at, |at| at.max(sync.enabled_at));
+        samples.push(sample(&gauge::STOCK_SYNCED, labels.clone(), seconds(synced_at)));
+        samples.push(sample(&gauge::STOCK_LOST, labels, sync.lost_responses));
+    }
+    // Every tenant's first channel gets a label before any tenant's second.
+    channels.sort_by_key(|(rank, ..)| *rank);
+    for (index, (_, tenant_id, channel)) in channels.into_iter().enumerate() {
+        let last = channels::last_order(db, tenant_id, &channel)?;
+        let labels = [names.of(tenant_id), if index < MAX_LABELS { channel } else { OTHER.to_owned() }];
+        samples.extend(last.map(|at| sample(&gauge::LAST_ORDER, labels, seconds(at))));
+    }
+    samples.extend(due.into_iter().min().map(|due| sample(&gauge::OLDEST_DUE, [], seconds(due))));
+    Ok(samples)
+}
+
+fn sample<const N: usize>(gauge: &'static Gauge, labels: [String; N], value: i64) -> Sample {
+    Sample { gauge, labels: labels.into(), value }
+}
+
+fn seconds(instant: db::Timestamp) -> i64 {
+    instant.and_utc().timestamp()
+}
+
+/// The tenants, oldest first, so that a new tenant never takes over another one's label.
+struct TenantLabels {
+    tenants: Vec<String>,
+    named: HashSet<String>,
+}
+
+impl TenantLabels {
+    fn read(db: &mut Db) -> Result<TenantLabels, DbError> {
+        let tenants: Vec<String> = on_db!(db, conn => tenants::table
+            .order((tenants::created_at, tenants::tenant_id))
+            .select(tenants::tenant_id)
+            .load(conn))?;
+        let named = tenants.iter().take(MAX_LABELS).cloned().collect();
+        Ok(TenantLabels { tenants, named })
+    }
+
+    /// A tenant's label value.
+    fn of(&self, tenant_id: &str) -> String {
+        if self.named.contains(tenant_id) { tenant_id.to_owned() } else { OTHER.to_owned() }
+    }
+}
+
+/// When the cleaner's oldest work for a tenant is due. Reads the first entry of each of its
+/// indexes.
+fn oldest_due(db: &mut Db, tenant_id: &str) -> Result<Option<db::Timestamp>, DbError> {
+    let of_tenant = operations::table.filter(operations::tenant_id.eq(tenant_id));
+    let body: Option<db::Timestamp> = on_db!(&mut *db, conn => of_tenant
+        .filter(operations::reply_body.is_not_null())
+        .filter(operations::replay_until.is_not_null())
+        .select(min(operations::replay_until))
+        .first(conn))?;
+    let key: Option<db::Timestamp> = on_db!(db, conn => of_tenant
+        .filter(operations::remember_until.is_not_null())
+        .select(min(operations::remember_until))
+        .first(conn))?;
+    Ok(body.into_iter().chain(key).min())
+}

@@ -1,0 +1,326 @@
+//! Polls ERPs for shipments, tracking numbers, returns, and sales that their staff cancelled.
+//!
+//! Each sale is compared with our order by [`plan`], and each difference becomes a command or an
+//! issue. So a repeated poll has no effect, and a failed one resumes at the same page.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use chrono::Timelike;
+use model::order::id::ORDER_ID;
+use sha2::{Digest, Sha256};
+
+use crate::body::Body;
+use crate::commands::cancelled_at_erp::CancelledAtErp;
+use crate::commands::create_shipment::CreateShipment;
+use crate::commands::fulfil_order::FulfilOrder;
+use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
+use crate::commands::{Command, CommandRequest, Service};
+use crate::config::Config;
+use crate::connectors::{self, ChangedSale, Gateways};
+use crate::db::{self, Db, DbError, Pools, Timestamp};
+use crate::idempotency::key::IdempotencyKey;
+use crate::idempotency::response::Outcome;
+use crate::issues::{self, Issue, IssueCode, State, of_erp};
+use crate::order::lifecycle;
+use crate::problem::{Code, Problem};
+use crate::store::api_key::internal;
+use crate::store::connection::{self, Connection, Destination, poll};
+use crate::store::order::{self, OrderRow};
+use crate::store::refund;
+use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow, Tracking};
+use crate::store::shop::OrderKey;
+use crate::workers;
+
+pub mod plan;
+
+use plan::{Action, Facts};
+
+/// How often to check for polls that are due.
+const TICK: Duration = Duration::from_secs(1);
+
+/// How far before its cursor a poll begins. An ERP dates a change by the start of its transaction.
+const OVERLAP: Duration = Duration::from_mins(10);
+
+/// How far back the hourly poll goes. A change shows up late after a slow commit, or on a replica.
+const LATE: Duration = Duration::from_hours(6);
+
+/// The maximum number of pages in one poll.
+const MAX_PAGES: usize = 20_000;
+
+/// After this many failures of one page the list starts over, because earlier pages may have
+/// changed.
+const PAGE_TRIES: u8 = 10;
+
+/// The client id of these commands, and its scopes.
+const CLIENT: &str = "erp/poll";
+const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope];
+
+/// Polls the ERPs of all tenants.
+pub struct ErpPoller {
+    pools: Pools,
+    service: Service,
+    gateways: Gateways,
+    /// By tenant. Under a rate limit, a long list would never end if each poll started over.
+    unfinished: Mutex<HashMap<String, Progress>>,
+}
+
+/// How far a list of changed sales is read.
+#[derive(Clone, Copy)]
+struct Progress {
+    /// Identifies the list: when the connection was created, and the poll's cursor.
+    list: (Timestamp, Timestamp),
+    /// When its first page was requested, by our clock or the ERP's, whichever is behind.
+    began: Timestamp,
+    /// The id of the last processed sale.
+    after: i64,
+    /// How often the next page has failed.
+    failures: u8,
+    /// Whether this is the hourly poll. It leaves known tracking numbers alone, which a client may
+    /// have corrected.
+    only_missed: bool,
+}
+
+/// What we have stored about a sale.
+struct Ours {
+    row: OrderRow,
+    shipments: Vec<ShipmentRow>,
+    facts: Facts,
+    /// Whether an earlier poll has left an open issue.
+    has_issues: bool,
+}
+
+impl ErpPoller {
+    /// Issues a new API key for a tenant's polls, if theirs was revoked.
+    pub fn renew_key(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
+        internal::renew(db, (tenant_id, CLIENT), SCOPES)
+    }
+
+    /// A poller on this database.
+    #[must_use]
+    pub fn new(config: &Config, pools: &Pools) -> ErpPoller {
+        let pools = &pools.for_background();
+        let gateways = Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private);
+        ErpPoller { pools: pools.clone(), service: Service::new(config, pools), gateways, unfinished: Mutex::default() }
+    }
+
+    /// Polls until the future is dropped. A slow ERP holds up no other.
+    pub async fn run(self) {
+        let poll = async |erp: Connection| self.poll(erp).await;
+        workers::keyed("ERP poll", TICK, async || self.due().await, |erp| erp.tenant_id.clone(), poll).await;
+    }
+
+    /// Polls each ERP that is due, once.
+    pub async fn run_once(&self) -> Result<(), DbError> {
+        for erp in self.due().await? {
+            self.poll(erp).await?;
+        }
+        Ok(())
+    }
+
+    async fn due(&self) -> Result<Vec<Connection>, DbError> {
+        let due = |db: &mut Db| {
+            let kinds: Vec<&str> =
+                connectors::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
+            poll::due(db, &kinds)
+        };
+        self.pools.reads.run(due).await
+    }
+
+    async fn poll(&self, erp: Connection) -> Result<(), DbError> {
+        let due = erp.clone();
+        let Some((since, now)) = self.pools.writes.run(move |db| poll::begin(db, &due)).await? else {
+            return Ok(());
+        };
+        let (unfinished, list) =
+            (|| self.unfinished.lock().unwrap_or_else(PoisonError::into_inner), (erp.created_at, since));
+        let known =
+            unfinished().remove(&erp.tenant_id).filter(|known| known.list == list && known.failures < PAGE_TRIES);
+        let top = Progress { list, began: now, after: 0, failures: 0, only_missed: false };
+        let mut progress = known.unwrap_or(top);
+        let poll_error = Box::pin(self.sync_changes(&erp, since - OVERLAP, &mut progress)).await.err();
+        let poll_error =
+            poll_error.map(|error| format!("Cannot fetch shipments and cancellations from the ERP: {error}"));
+        if let (Some(poll_error), None) = (&poll_error, &erp.poll_fault) {
+            log::warn!(tenant = erp.tenant_id.as_str(), reason = poll_error.as_str(); "ERP poll failed");
+        }
+        let until = if poll_error.is_some() { since } else { progress.began };
+        if poll_error.is_some() && progress.after > 0 {
+            unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
+        }
+        let polled = erp.clone();
+        self.pools.writes.run(move |db| poll::end(db, &polled, (since, until), poll_error.as_deref())).await?;
+        if since.hour() != until.hour() {
+            // The next hourly polls cover this period, too.
+            if let Err(error) =
+                Box::pin(self.sync_changes(&erp, since - LATE, &mut Progress { only_missed: true, ..top })).await
+            {
+                log::warn!(tenant = erp.tenant_id.as_str(), error:%; "the hourly poll for missed shipments failed");
+            }
+        }
+        Ok(())
+    }
+
+    async fn sync_changes(&self, erp: &Connection, since: Timestamp, progress: &mut Progress) -> Result<(), String> {
+        let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
+        for _ in 0..MAX_PAGES {
+            let read_at = self.pools.reads.run(Db::now).await.map_err(|error| error.to_string())?;
+            let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
+            progress.began = page.erp_time.map_or(progress.began, |erp_time| erp_time.min(progress.began));
+            for sale in page.sales {
+                self.sync_sale(erp, &sale, read_at, progress.only_missed).await.map_err(|problem| problem.detail)?;
+            }
+            match page.next {
+                Some(next) if next > progress.after => (progress.after, progress.failures) = (next, 0),
+                Some(_) => break,
+                None => return Ok(()),
+            }
+        }
+        Err("its pagination does not terminate".to_owned())
+    }
+
+    /// Performs the plan for a sale that was requested at `read_at`.
+    async fn sync_sale(
+        &self,
+        erp: &Connection,
+        sale: &ChangedSale,
+        read_at: Timestamp,
+        only_missed: bool,
+    ) -> Result<(), Problem> {
+        let (tenant_id, reference) = (erp.tenant_id.clone(), sale.reference.clone());
+        let ours = self.pools.reads.run(move |db| load(db, &tenant_id, &reference, read_at)).await;
+        // Sales that match no order are reported by `erp reconcile`.
+        let Some(ours) = ours.map_err(|error| error.problem(""))? else { return Ok(()) };
+        let mut raised = Vec::new();
+        for action in plan::plan(sale, &ours.facts) {
+            raised.extend(Box::pin(self.perform(erp, &ours, action, only_missed)).await?);
+        }
+        let replaced = if ours.facts.is_current && ours.has_issues { IssueCode::POLLED } else { &[] };
+        if raised.is_empty() && replaced.is_empty() {
+            return Ok(());
+        }
+        let (tenant_id, order_id) = (erp.tenant_id.clone(), ours.row.order_id);
+        let store = move |db: &mut Db| {
+            db.transaction(db::LOCK_WAIT, |db| match order::lock(db, &tenant_id, &order_id)? {
+                Some(order) => of_erp::set(db, &tenant_id, &order, replaced, &raised),
+                None => Ok(()),
+            })
+        };
+        self.pools.writes.run(store).await.map_err(|error| error.problem(""))
+    }
+
+    /// Returns the issue that the action is or leads to.
+    async fn perform(
+        &self,
+        erp: &Connection,
+        Ours { row, shipments, .. }: &Ours,
+        action: Action,
+        only_missed: bool,
+    ) -> Result<Option<Issue>, Problem> {
+        let order_id = &row.order_id;
+        let of_order =
+            CommandRequest { parameters: vec![(ORDER_ID.to_owned(), order_id.clone())], ..CommandRequest::default() };
+        // What happens again after a reopening needs a new key, and is a new issue.
+        let life = row.reopened_version.map(|version| format!("-{version}")).unwrap_or_default();
+        let (number, rejection) = match action {
+            Action::Raise(issue) if issue.subject.is_empty() => return Ok(Some(issue.subject(&life))),
+            Action::Raise(issue) => return Ok(Some(issue)),
+            Action::Cancel => {
+                self.submit::<CancelledAtErp>(erp, &format!("{order_id}:cancelled{life}"), of_order).await?;
+                return Ok(None);
+            }
+            Action::Fulfil => {
+                self.submit::<FulfilOrder>(erp, &format!("{order_id}:fulfilled-{}", row.version), of_order).await?;
+                return Ok(None);
+            }
+            Action::Ship(shipment) => {
+                let (request, number) = (with_body(&shipment.to_json()), shipment.external_shipment_id);
+                let rejection = self.submit::<CreateShipment>(erp, &format!("{order_id}:{number}"), request).await?;
+                (number, rejection)
+            }
+            Action::Track(number, tracking) => {
+                let Some(known) = shipments.iter().find(|known| known.external_shipment_id == number) else {
+                    return Ok(None);
+                };
+                (number, self.track(erp, known, &tracking, only_missed).await?)
+            }
+        };
+        let issue = Issue::new(IssueCode::ParcelNotRecorded).subject(&number).value(&number);
+        Ok(rejection.map(|reason| issue.detail(&reason)))
+    }
+
+    async fn track(
+        &self,
+        erp: &Connection,
+        known: &ShipmentRow,
+        tracking: &Tracking,
+        only_missed: bool,
+    ) -> Result<Option<String>, Problem> {
+        let before: Shipment = order::read(&known.document).map_err(|error| error.problem(""))?;
+        if only_missed && before.tracking_number.is_some() {
+            return Ok(None);
+        }
+        let parameters = vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())];
+        let request = CommandRequest { parameters, ..with_body(&tracking.to_json()) };
+        // The time of the last change gives a new key to a tracking number that was reverted.
+        let changed = known.updated_at.and_utc().timestamp_micros();
+        let name = format!("{}:{}:{changed}", known.order_id, known.external_shipment_id);
+        self.submit::<PutShipment>(erp, &name, request).await
+    }
+
+    /// Submits a command under the frozen key `name:digest`, such as `ord_…:WH/OUT/00017:9f86d081`.
+    /// Returns the reason of a rejection, which holds up nothing. A key in progress fails the poll,
+    /// which retries it.
+    async fn submit<C: Command + Clone>(
+        &self,
+        erp: &Connection,
+        name: &str,
+        request: CommandRequest,
+    ) -> Result<Option<String>, Problem> {
+        let tenant_id = erp.tenant_id.clone();
+        let principal = self.pools.writes.run(move |db| internal::of_client(db, (&tenant_id, CLIENT), SCOPES)).await;
+        let principal = principal.map_err(|error| error.problem(""))?;
+        let digest = Sha256::new().chain_update(name).chain_update(&request.body).finalize();
+        let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();
+        let key = IdempotencyKey::from_headers(&[format!("{name}:{}", hex::encode(&digest[..4])).as_bytes()])?;
+        let request = CommandRequest { trace_id: uuid::Uuid::new_v4().simple().to_string(), ..request };
+        let rejection = match self.service.submit::<C>(&principal, &key, request).await? {
+            // A command that had succeeded would not be planned again.
+            Outcome::Expired(_) => return Ok(Some("It was rejected earlier.".to_owned())),
+            Outcome::Replay { response, .. } => response.rejection(),
+            outcome => outcome.into_stored_response()?.rejection().inspect(|rejection| {
+                log::warn!(tenant = erp.tenant_id.as_str(), command = C::SPEC.name, key:%, detail:% = rejection.detail; "a change in the ERP was rejected");
+            }),
+        };
+        // After a duplicate, another process has recorded the parcel.
+        Ok(rejection.filter(|rejection| rejection.code != Code::DuplicateShipment).map(|rejection| rejection.detail))
+    }
+}
+
+fn load(db: &mut Db, tenant_id: &str, reference: &str, read_at: Timestamp) -> Result<Option<Ours>, DbError> {
+    db.snapshot(|db| {
+        let Some(row) = order::by_reference(db, tenant_id, reference)? else { return Ok(None) };
+        let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;
+        let refunds = refund::read(&refund::of_order(db, tenant_id, &row.order_id)?)?;
+        let erp = connection::find(db, tenant_id, Destination::Erp)?;
+        let facts = Facts {
+            mappings: erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default(),
+            order_id: row.order_id.clone(),
+            order: order::whole(db, tenant_id, &row)?,
+            status: row.status,
+            fulfilment: row.fulfilment,
+            ledger: Ledger { shipments: shipment::read(&shipments)?, refunds },
+            erased: row.erased_at.is_some(),
+            is_current: row.updated_at <= read_at && !lifecycle::has_pending_change(db, tenant_id, &row)?,
+        };
+        let issues = issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+        let has_issues =
+            issues.iter().any(|(issue, state)| *state == State::Open && IssueCode::POLLED.contains(&issue.code));
+        Ok(Some(Ours { row, shipments, facts, has_issues }))
+    })
+}
+
+fn with_body(body: &impl ToString) -> CommandRequest {
+    CommandRequest { body: body.to_string().into(), ..CommandRequest::default() }
+}

@@ -1,0 +1,189 @@
+//! The inbox: turns what shops send into commands.
+//!
+//! ```text
+//! webhook ─┐                                        ┌─► Service::submit (derived keys)
+//!          ├─► inbox_events ─► staleness ─► plan ───┤
+//! poll ────┘                  (shop_orders)         └─► issues
+//! ```
+//!
+//! There is no lease. If a process dies, or two work on one event, the commands are submitted again
+//! with the same keys and have one effect. Only one process can mark the event as processed.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use connector::http::Client;
+use connector::shop::{ApiAccess, ShopApi, ShopConnector, ShopError, ShopErrorKind};
+use futures_util::future::join_all;
+
+use crate::commands::Service;
+use crate::config::{Config, Secrets};
+use crate::db::{Db, DbError, LOCK_WAIT, Pools};
+use crate::problem::Problem;
+use crate::store::api_key::{self, internal};
+use crate::store::shop::{self, Shop};
+use crate::{connectors, issues, workers};
+
+pub mod plan;
+mod poll;
+mod process;
+mod staleness;
+
+/// How often to check for shops whose poll is due.
+const POLL_TICK: Duration = Duration::from_secs(5);
+
+/// How often to check for issues whose order has changed on our side.
+const RECHECK_TICK: Duration = Duration::from_secs(10);
+
+/// The scopes of a shop's commands.
+const SCOPES: &[&str] = &["orders:write", "payments:write"];
+
+/// Processes the events of all shops, and polls the shops that have an API.
+pub struct Inbox {
+    pools: Pools,
+    service: Service,
+    apis: ShopApis,
+    /// How long events and snapshots are kept.
+    response_ttl: Duration,
+    key_retention: Duration,
+    tick: Duration,
+    poll_interval: Duration,
+    /// Whether webhooks may have been lost, because this process or its database was down.
+    had_outage: AtomicBool,
+}
+
+impl Inbox {
+    /// An inbox on this database.
+    #[must_use]
+    pub fn new(config: &Config, pools: &Pools) -> Inbox {
+        let pools = pools.for_background();
+        Inbox {
+            service: Service::new(config, &pools),
+            pools,
+            apis: ShopApis::new(config),
+            response_ttl: config.response_ttl,
+            key_retention: config.key_retention,
+            tick: config.relay_interval,
+            poll_interval: config.shop_interval,
+            had_outage: AtomicBool::new(false),
+        }
+    }
+
+    /// Runs until the future is dropped, which is safe at any point. A slow shop holds up no other.
+    pub async fn run(self) {
+        self.had_outage.store(true, Ordering::Relaxed);
+        let with_events_due = async || self.with_events_due().await.map_err(|error| error.to_string());
+        let process = async |shop: Shop| self.process_shop(&shop).await.map_err(|problem| problem.detail);
+        let poll = async |shop: Shop| self.poll_shop(&shop).await;
+        tokio::join!(
+            workers::keyed("inbox", self.tick, with_events_due, Shop::name, process),
+            workers::keyed("shop poll", POLL_TICK, async || self.with_poll_due().await, Shop::name, poll),
+            workers::every("issue recheck", RECHECK_TICK, async || self.recheck_once().await),
+        );
+    }
+
+    /// Processes the events that are due, of all shops.
+    pub async fn process_once(&self) -> Result<(), Problem> {
+        let shops = self.with_events_due().await.map_err(|error| error.problem(""))?;
+        join_all(shops.iter().map(|shop| self.process_shop(shop))).await.into_iter().collect()
+    }
+
+    /// Polls the shops that are due.
+    pub async fn poll_once(&self) -> Result<(), DbError> {
+        let shops = self.with_poll_due().await?;
+        join_all(shops.iter().map(|shop| self.poll_shop(shop))).await.into_iter().collect()
+    }
+
+    /// Queues a recheck of each order that has changed here since its issues were raised.
+    pub async fn recheck_once(&self) -> Result<(), DbError> {
+        let changed = self.pools.reads.run(issues::changed_orders).await?;
+        for key in changed {
+            self.pools.writes.run(move |db| issues::recheck(db, &key)).await?;
+        }
+        Ok(())
+    }
+
+    async fn with_events_due(&self) -> Result<Vec<Shop>, DbError> {
+        self.pools.reads.run(shop::with_events_due).await.inspect_err(|_| self.note_outage())
+    }
+
+    async fn with_poll_due(&self) -> Result<Vec<Shop>, DbError> {
+        if self.had_outage.swap(false, Ordering::Relaxed) {
+            self.pools.writes.run(|db| shop::make_due(db, None)).await.inspect_err(|_| self.note_outage())?;
+        }
+        self.pools.reads.run(shop::with_poll_due).await.inspect_err(|_| self.note_outage())
+    }
+
+    /// Shops do not retry webhooks, so all of them are polled as soon as the database is back.
+    fn note_outage(&self) {
+        self.had_outage.store(true, Ordering::Relaxed);
+    }
+
+    /// Runs a query about one shop.
+    async fn read<T: Send + 'static>(
+        &self,
+        shop: &Shop,
+        query: impl FnOnce(&mut Db, &Shop) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
+        let shop = shop.clone();
+        self.pools.reads.run(move |db| query(db, &shop)).await
+    }
+
+    /// Runs a write about one shop.
+    async fn write<T: Send + 'static>(
+        &self,
+        shop: &Shop,
+        work: impl FnOnce(&mut Db, &Shop) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
+        let shop = shop.clone();
+        self.pools.writes.run(move |db| work(db, &shop)).await
+    }
+}
+
+/// Builds clients of shops' APIs.
+pub struct ShopApis {
+    client: Client,
+    secrets: Secrets,
+}
+
+impl ShopApis {
+    /// Uses the timeout and the address rules of ERP connections.
+    #[must_use]
+    pub fn new(config: &Config) -> ShopApis {
+        ShopApis { client: Client::new(config.erp_timeout, config.erp_allow_private), secrets: config.secrets.clone() }
+    }
+
+    /// The client of a shop that has a URL. It does not contact the shop.
+    pub fn open(&self, shop: &Shop) -> Result<Box<dyn ShopApi>, ShopError> {
+        let key_name = shop.api_key_name.as_deref().unwrap_or_default();
+        connector_of(shop)?.api(ApiAccess {
+            client: &self.client,
+            url: shop.url.as_deref().unwrap_or_default(),
+            key_name,
+            key: self.secrets.get(key_name),
+            settings: &shop.settings,
+        })
+    }
+}
+
+fn connector_of(shop: &Shop) -> Result<&'static dyn ShopConnector, ShopError> {
+    connectors::shop(&shop.kind).ok_or_else(|| ShopError {
+        kind: ShopErrorKind::Misconfigured,
+        message: format!("this build has no connector for shops of the kind '{}'", shop.kind),
+    })
+}
+
+/// Inserts or replaces a shop, and issues a new API key if it has no valid one. After a new key or
+/// new settings, its orders with open issues are evaluated again.
+pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
+    let needs_key = api_key::find_valid(db, &shop.key_hash)?.is_none();
+    if needs_key {
+        shop.key_hash = internal::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
+    }
+    let settings_changed =
+        shop::find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|old| old.settings != shop.settings);
+    db.transaction(LOCK_WAIT, |db| {
+        shop::replace(db, &shop)?;
+        if needs_key || settings_changed { issues::recheck_shop(db, &shop) } else { Ok(()) }
+    })
+}

@@ -1,0 +1,566 @@
+//! The decision table of [`plan`]. Each row changes the facts of an order that is purchased,
+//! unpaid, imported and in sync, and lists the actions: a command by its key, an issue as `!code`.
+
+use chrono::TimeDelta;
+use connector::shop::{ShopPayment, ShopRefundLine};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::body::Body;
+use crate::issues::{IssueCode as C, refund_subject};
+use crate::money::{Currency, exact};
+
+/// Hours from the beginning of the shop's first day.
+fn at(hours: i64) -> Timestamp {
+    "2026-03-10T00:00:00".parse::<Timestamp>().unwrap() + TimeDelta::hours(hours)
+}
+
+fn euro() -> Currency {
+    Currency::from_code("EUR").unwrap()
+}
+
+fn order(total: u32) -> Order {
+    let total = total.to_string();
+    let body = json!({
+        "customerId": "c", "currency": "EUR", "channel": "shop", "externalOrderId": "7",
+        "items": [{"lineId": "1", "sku": "MUG", "name": "Mug", "qty": 1, "total": total}],
+        "totals": {"net": total, "tax": "0", "gross": total},
+    });
+    Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap()
+}
+
+fn refund(id: &str, amount: u32) -> ShopRefund {
+    ShopRefund { id: id.to_owned(), amount: amount.into(), reason: None, refunded_at: None, lines: Vec::new() }
+}
+
+fn in_sync() -> Facts {
+    let previous = Snapshot {
+        stage: Stage::Purchased,
+        status: "processing".to_owned(),
+        identity: Some("first".to_owned()),
+        created_at: Some(at(1)),
+        modified_at: Some(at(1)),
+        order: Ok(order(20)),
+        total: Some((20.into(), euro())),
+        ..Snapshot::default()
+    };
+    let ours = OurOrder {
+        order_id: "ord_1".to_owned(),
+        identity: previous.identity.clone(),
+        content: order(20),
+        status: Status::Accepted,
+        awaits_decision: false,
+        erased: false,
+        version: 1,
+        erp_reference: None,
+        held: false,
+        cancelled_by: None,
+        reopened_version: None,
+        has_refunded_unshipped: false,
+        paid: Decimal::ZERO,
+        refunded: Decimal::ZERO,
+        refunds: Vec::new(),
+        fulfilment: Fulfilment::Open,
+        created_at: at(1),
+        shipped_at: None,
+        corrected_at: None,
+        has_corrected_address: false,
+    };
+    let key_retention = Duration::from_hours(1_000);
+    Facts {
+        shop: ShopFacts {
+            channel: "shop".to_owned(),
+            first_day: Some(at(0).date()),
+            key_retention,
+            ..ShopFacts::default()
+        },
+        event: EventFacts { id: "event".to_owned(), external_order_id: "7".to_owned(), kind: EventKind::Updated },
+        current: Snapshot { modified_at: Some(at(5)), ..previous.clone() },
+        previous: Some(previous),
+        received_at: at(5),
+        ours: Some(ours),
+        now: at(5),
+        ..Facts::default()
+    }
+}
+
+/// The vocabulary of the rows.
+impl Facts {
+    fn with(mut self, change: impl FnOnce(&mut Facts)) -> Facts {
+        change(&mut self);
+        self
+    }
+
+    fn here(self, change: impl FnOnce(&mut OurOrder)) -> Facts {
+        self.with(|facts| change(facts.ours.as_mut().unwrap()))
+    }
+
+    fn not_imported(self) -> Facts {
+        Facts { ours: None, previous: None, ..self }
+    }
+
+    fn api(self) -> Facts {
+        self.with(|facts| facts.shop.has_api = true)
+    }
+
+    fn kind(self, kind: EventKind) -> Facts {
+        self.with(|facts| facts.event.kind = kind)
+    }
+
+    fn stage(self, stage: Stage) -> Facts {
+        self.with(|facts| facts.current.stage = stage)
+    }
+
+    fn deleted(self) -> Facts {
+        self.with(|facts| facts.current.deleted = true)
+    }
+
+    fn began(self, hours: i64) -> Facts {
+        self.with(|facts| facts.current.created_at = Some(at(hours)))
+    }
+
+    fn total(self, total: u32) -> Facts {
+        self.with(|facts| (facts.current.order, facts.current.total) = (Ok(order(total)), Some((total.into(), euro()))))
+    }
+
+    fn unreadable(self) -> Facts {
+        self.with(|facts| facts.current.order = Err("no lines".to_owned()))
+    }
+
+    fn paid(self, deferred: bool) -> Facts {
+        let payment = ShopPayment { paid_at: at(3), method: "card".to_owned(), reference: "pi_1".to_owned(), deferred };
+        self.with(|facts| facts.current.payment = Some(payment))
+    }
+
+    fn refund(mut self, id: &str, amount: u32) -> Facts {
+        self.current.refund_ids.push(id.to_owned());
+        self.current.refunds.as_mut().unwrap().push(refund(id, amount));
+        self
+    }
+
+    fn fully_refunded(self) -> Facts {
+        self.stage(Stage::Refunded).refund("9", 20)
+    }
+
+    /// The shop's API returns refund 9 of 5 EUR, made at this hour.
+    fn fetched(self, hours: i64) -> Facts {
+        let fetched = ShopRefund { refunded_at: Some(at(hours)), ..refund("9", 5) };
+        self.api().with(|facts| facts.results.refunds = Some(Ok(vec![fetched])))
+    }
+
+    fn fetch_failed(self) -> Facts {
+        self.api().with(|facts| facts.results.refunds = Some(Err("503".to_owned())))
+    }
+
+    /// The snapshot so far was applied before; what follows is new.
+    fn then(self) -> Facts {
+        Facts { previous: Some(self.current.clone()), ..self }
+    }
+
+    /// The snapshot so far arrives after the one of [`in_sync`], and is older.
+    fn stale(self) -> Facts {
+        let kind = EventKind::Stale(Box::new(Snapshot { modified_at: Some(at(2)), ..self.current.clone() }));
+        Facts { current: in_sync().current, ..self }.then().kind(kind)
+    }
+
+    fn queued(self, stage: Stage) -> Facts {
+        Facts { queued: Some(Snapshot { stage, ..self.current.clone() }), ..self }
+    }
+
+    fn status(self, status: Status) -> Facts {
+        self.here(|ours| (ours.status, ours.awaits_decision) = (status, status == Status::Rejected))
+    }
+
+    fn shipped(self, hours: i64) -> Facts {
+        self.here(|ours| (ours.fulfilment, ours.shipped_at) = (Fulfilment::Shipped, Some(at(hours))))
+    }
+
+    fn issue(mut self, issue: Issue, state: State) -> Facts {
+        self.issues.push((issue, state));
+        self
+    }
+
+    fn open(self, code: IssueCode) -> Facts {
+        self.issue(Issue::new(code), State::Open)
+    }
+
+    fn closed(self, code: IssueCode) -> Facts {
+        self.issue(Issue::new(code), State::Closed)
+    }
+
+    fn refund_issue(self, code: IssueCode, state: State) -> Facts {
+        self.issue(Issue::new(code).subject(&refund_subject("shop", "7", "9")), state)
+    }
+
+    fn submitted(mut self, step: Step, code: Option<Code>) -> Facts {
+        self.results.commands.push((step, code.map(|code| Rejection { code: Some(code), detail: "no".to_owned() })));
+        self
+    }
+}
+
+/// Checks each row. Issues that an operator has closed are left out, because they stay closed. A
+/// lookup ends the list, because the plan is made again after it.
+fn check(rows: Vec<(&str, Facts, &str)>) {
+    for (case, facts, expected) in rows {
+        let is_closed = |issue: &Issue| {
+            facts
+                .issues
+                .iter()
+                .any(|(old, state)| (old.code, &old.subject, *state) == (issue.code, &issue.subject, State::Closed))
+        };
+        let mut actions = Vec::new();
+        for action in plan(&facts) {
+            match action {
+                Action::Submit(Step::Pay, body) => {
+                    let body: Value = serde_json::from_str(&body).unwrap();
+                    actions.push(format!("paid({})", exact(body["amount"].as_str().unwrap()).unwrap().normalize()));
+                }
+                Action::Submit(step, _) => actions.push(step.to_string()),
+                Action::Raise(issue) if is_closed(&issue) => {}
+                Action::Raise(issue) => actions.push(format!("!{}", issue.code)),
+                lookup => {
+                    actions.push(format!("{lookup:?}"));
+                    break;
+                }
+            }
+        }
+        assert_eq!(actions.join(" "), expected, "{case}");
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn import() {
+    let new = || in_sync().not_imported();
+    let restored = || new().with(|facts| facts.restored_at = Some(at(4)));
+    check(vec![
+        ("a purchase", new(), "create"),
+        ("a draft", new().stage(Stage::Open), ""),
+        ("cancelled before we knew it", new().stage(Stage::Cancelled), ""),
+        ("refunded before we knew it", new().fully_refunded(), ""),
+        ("a return", new().fully_refunded().with(|facts| facts.current.completed = true), "create"),
+        ("its cancellation is queued", new().queued(Stage::Cancelled), ""),
+        ("a later status is queued", new().queued(Stage::Unknown), "create"),
+        ("deleted before we knew it", new().deleted(), "!deleted_before_import"),
+        ("a deleted draft", new().stage(Stage::Open).deleted(), ""),
+        ("unreadable", new().unreadable(), "!order_unreadable"),
+        ("readable again", new().unreadable().then().total(20).open(C::OrderUnreadable), "create"),
+        ("rejected", new().submitted(Step::Create, Some(Code::Forbidden)), "!import_rejected"),
+        ("rejected, and entered by hand", new().then().closed(C::ImportRejected), ""),
+        ("entered by hand, then changed", new().stage(Stage::Unknown).then().stage(Stage::Purchased).closed(C::UnknownStatus), "!import_unconfirmed"),
+        ("entered by hand, and its snapshot forgotten", new().closed(C::UnknownStatus), "!import_unconfirmed"),
+        ("not entered after all", new().closed(C::UnknownStatus).kind(EventKind::Confirmed), "create"),
+        ("a custom status", new().stage(Stage::Unknown), "!unknown_status"),
+        ("a custom status, confirmed", new().stage(Stage::Unknown).kind(EventKind::Confirmed), "create"),
+        ("a custom status after a purchase", new().then().stage(Stage::Unknown), "create"),
+        ("a custom status that overtook the purchase", new().stale().stage(Stage::Unknown).then(), "create"),
+        ("cancelled, and older than a restore", restored().stage(Stage::Cancelled), "!missing_after_restore"),
+        ("deleted, and older than a restore", restored().deleted(), "!missing_after_restore"),
+        ("cancelled, and newer than a restore", restored().began(5).stage(Stage::Cancelled), ""),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn first_day() {
+    let early = || in_sync().not_imported().began(-2);
+    let old = || early().with(|facts| facts.current.modified_at = Some(at(-1)));
+    let purchased = |result| early().api().with(|facts| facts.results.purchase_date = Some(result));
+    check(vec![
+        ("an old order", old(), ""),
+        ("an old order that is deleted", old().deleted(), ""),
+        ("an old order edited today", early(), ""),
+        ("an old order, paid on delivery today", early().paid(true), ""),
+        ("yesterday's checkout, placed today", early().kind(EventKind::Placed), "create"),
+        ("yesterday's draft, purchased today", early().stage(Stage::Open).then().stage(Stage::Purchased), "create"),
+        ("yesterday's checkout, paid by card today", early().paid(false), "create"),
+        ("only the shop knows", early().api(), "FetchPurchaseDate"),
+        ("it says yesterday", purchased(Ok(Some(at(-1)))), ""),
+        ("it says today", purchased(Ok(Some(at(1)))), "create"),
+        ("it does not respond", purchased(Err("503".to_owned())), "!purchase_date_unknown"),
+        ("placed now, and dated yesterday", old().kind(EventKind::Placed), "!purchase_backdated"),
+        ("and edited since", early().open(C::PurchaseBackdated), "!purchase_backdated"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_purchase_and_a_cancellation_in_the_same_second() {
+    let late_purchase = || in_sync().not_imported().stage(Stage::Cancelled).then().stage(Stage::Purchased);
+    let late_cancellation = in_sync().not_imported().paid(false).then().stage(Stage::Cancelled);
+    let repeated = || late_purchase().then().issue(Issue::new(C::StaleSnapshot).subject("same-second"), State::Open);
+    check(vec![
+        ("the purchase arrives last", late_purchase(), "!stale_snapshot"),
+        ("the cancellation arrives last", late_cancellation, "!stale_snapshot"),
+        ("with an API", late_purchase().api(), "Refetch"),
+        ("a repeat does not settle it", repeated(), "!stale_snapshot"),
+        ("a fetched snapshot does", repeated().kind(EventKind::Fetched), "create"),
+        ("so does a newer one", repeated().with(|facts| facts.current.modified_at = Some(at(6))), "create"),
+        ("so does an operator", repeated().kind(EventKind::Confirmed), "create"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn stale_snapshots_and_reused_ids() {
+    let reused = || in_sync().with(|facts| facts.current.identity = Some("second".to_owned()));
+    let refetched = |result| in_sync().total(25).stale().api().with(|facts| facts.results.refetch = Some(result));
+    let draft = in_sync().not_imported().stale().stage(Stage::Open).then();
+    check(vec![
+        ("an older edit", in_sync().total(25).stale(), ""),
+        ("an older payment", in_sync().paid(false).stale(), "!stale_snapshot"),
+        ("an older refund", in_sync().refund("9", 5).stale(), "!stale_snapshot"),
+        ("an older cancellation", in_sync().stage(Stage::Cancelled).stale(), "!stale_snapshot"),
+        ("a purchase older than its draft", draft, "!stale_snapshot"),
+        ("with an API", in_sync().stale().api(), "Refetch"),
+        ("refetched", refetched(Ok(())), ""),
+        ("the refetch failed", refetched(Err("503".to_owned())), "!stale_snapshot"),
+        ("a repeat does not end the issue", in_sync().then().open(C::StaleSnapshot), "!stale_snapshot"),
+        ("a newer snapshot does", in_sync().open(C::StaleSnapshot), ""),
+        ("so does a fetched one", in_sync().then().kind(EventKind::Fetched).open(C::StaleSnapshot), ""),
+        ("another order is cancelled", reused().stage(Stage::Cancelled), "!order_id_reused"),
+        ("another order is paid and refunded", reused().paid(false).refund("9", 5), "!order_id_reused"),
+        ("the id stays blocked", in_sync().stage(Stage::Cancelled).closed(C::OrderIdReused), ""),
+        ("its purchase is a new issue", reused().closed(C::OrderIdReused), "!order_id_reused"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn changes() {
+    let edited = || in_sync().total(25);
+    let exported = || edited().status(Status::Confirmed);
+    let corrected = |hours| in_sync().here(|ours| (ours.content, ours.corrected_at) = (order(30), Some(at(hours))));
+    let rejected = edited().submitted(Step::Replace(1), Some(Code::OrderNotReplaceable));
+    check(vec![
+        ("no change", in_sync(), ""),
+        ("an edit", edited(), "change-1"),
+        ("an edit while it is pending again", edited().stage(Stage::Open), "change-1"),
+        ("an edit of an erased order", edited().here(|ours| ours.erased = true), ""),
+        ("an edit that is rejected", rejected, "!order_changed"),
+        ("and is retried", edited().then().open(C::OrderChanged), "change-1"),
+        ("an edit after the export", exported(), "!order_changed"),
+        ("made by hand", exported().then().closed(C::OrderChanged), ""),
+        ("and edited again", exported().then().total(27).closed(C::OrderChanged), "!order_changed"),
+        ("and reverted", exported().then().total(20).closed(C::OrderChanged), "!change_reverted"),
+        ("reverted in time", exported().then().total(20).open(C::OrderChanged), ""),
+        ("an edit with a cancellation that failed", exported().then().open(C::OrderReopened), "!order_changed"),
+        ("a correction stays", corrected(2), ""),
+        ("until the shop's order changes", corrected(2).total(25), "change-1"),
+        ("an edit that waited undoes no correction", corrected(6).total(25), "!change_conflict"),
+        ("nor does one that may be old", corrected(2).with(|facts| facts.previous = None), "!change_conflict"),
+        ("an edit makes it unreadable", in_sync().unreadable(), "!order_unreadable"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn corrected_addresses() {
+    let address = |company: &str, city: &str| {
+        let body = json!({"company": company, "city": city}).to_string();
+        Some(model::order::Address::parse(&crate::json::parse(body.as_bytes()).unwrap()).unwrap())
+    };
+    // The shop had Bon, which was corrected to Bonn here.
+    let corrected = |facts: Facts, company, city| {
+        let facts = facts.here(|ours| (ours.content.shipping_address, ours.has_corrected_address) = (address("A", "Bonn"), true));
+        facts.with(|facts| {
+            facts.previous.as_mut().unwrap().order.as_mut().unwrap().shipping_address = address("A", "Bon");
+            facts.current.order.as_mut().unwrap().shipping_address = address(company, city);
+        })
+    };
+    let edited = || corrected(in_sync().total(25), "A", "Bon");
+    check(vec![
+        ("no change", corrected(in_sync(), "A", "Bon"), ""),
+        ("the same correction in the shop", corrected(in_sync(), "A", "Bonn"), ""),
+        ("another one", corrected(in_sync(), "A", "Ulm"), "change-1"),
+        ("an edit of something else", edited(), "change-1"),
+        ("an edit of another field of the address", corrected(in_sync(), "B", "Bon"), "!change_conflict"),
+        ("which stays open", corrected(in_sync(), "B", "Bon").then().open(C::ChangeConflict), "!change_conflict"),
+    ]);
+    let sent = format!("{:?}", plan(&edited()));
+    assert!(sent.contains("Bonn"), "{sent}");
+}
+
+#[test]
+#[rustfmt::skip]
+fn cancellation_and_deletion() {
+    let cancelled = || in_sync().stage(Stage::Cancelled);
+    let incomplete = |facts: Facts| facts.with(|facts| facts.current.incomplete = true);
+    let gift_card = in_sync().fully_refunded().here(|ours| ours.content.items[0].kind = model::order::LineKind::GiftCard);
+    check(vec![
+        ("cancelled", cancelled(), "cancel"),
+        ("paid, refunded and cancelled at once", cancelled().paid(false).refund("9", 5), "paid(20) cancel refund-9"),
+        ("a cancellation that is already taken back", cancelled().queued(Stage::Purchased), ""),
+        ("the ERP is being asked", cancelled().status(Status::Cancelling), ""),
+        ("the ERP has said no", cancelled().submitted(Step::Cancel(None), None), "!cancel_rejected"),
+        ("and an operator has dealt with it", cancelled().closed(C::CancelRejected), ""),
+        ("then a custom status", in_sync().stage(Stage::Unknown).status(Status::Cancelled).open(C::OrderReopened), "!order_reopened"),
+        ("cancelled only here", in_sync().status(Status::Cancelled), ""),
+        ("refunded in full", in_sync().fully_refunded(), "cancel refund-9"),
+        ("refunded in full, by hand", in_sync().fully_refunded().refund_issue(C::RefundNotSent, State::Closed), ""),
+        ("returned after its shipment", in_sync().fully_refunded().shipped(2), "refund-9"),
+        ("shipped after its refund", in_sync().fully_refunded().shipped(6), "!refunded_but_shipped refund-9"),
+        ("refunded except for a gift card", gift_card, "!refunded_except_gift_card refund-9"),
+        ("deleted", in_sync().deleted(), "!order_deleted"),
+        ("deleted after its shipment", in_sync().deleted().shipped(2), ""),
+        ("shipped after its deletion", in_sync().deleted().shipped(6), "!order_deleted"),
+        ("deleted, and cancelled here", in_sync().deleted().status(Status::Cancelled).open(C::OrderDeleted), ""),
+        ("restored", in_sync().open(C::OrderDeleted), ""),
+        ("cancelled, then deleted", cancelled().deleted(), "cancel"),
+        ("a deletion loses no money", in_sync().paid(false).refund("9", 5).deleted(), "paid(20) !order_deleted refund-9"),
+        ("the trash hides a full refund", in_sync().stage(Stage::Refunded).deleted(), "!refunds_hidden !order_deleted"),
+        ("an incomplete order waits", incomplete(in_sync().fully_refunded()), "!order_incomplete"),
+        ("except for its cancellation", incomplete(cancelled()), "cancel !order_incomplete"),
+    ]);
+}
+
+/// The states themselves are enumerated in `tests/it/lifecycle/table.rs`.
+#[test]
+#[rustfmt::skip]
+fn reopening() {
+    let again = || in_sync().status(Status::Cancelled).with(|facts| facts.erp = Capabilities::ALL);
+    let reopened = || again().here(|ours| ours.cancelled_by = Some(CancelledBy::Shop));
+    let same_second = || reopened().stage(Stage::Cancelled).then().stage(Stage::Purchased);
+    let in_doubt = || reopened().then().issue(Issue::new(C::ReopenWaiting).subject("same-second"), State::Open);
+    let second_life = |facts: Facts| facts.here(|ours| ours.reopened_version = Some(4));
+    let forgotten = |facts: Facts| facts.with(|facts| facts.previous = None);
+    check(vec![
+        ("long after its snapshot has expired", forgotten(reopened()), "reopen"),
+        ("the shop may not know of our cancellation", forgotten(again()), "!order_reopened"),
+        ("the second time", second_life(reopened()), "reopen-4"),
+        ("the second cancellation", second_life(in_sync().stage(Stage::Cancelled)), "cancel-4"),
+        ("its next cancellation is queued", reopened().queued(Stage::Cancelled), ""),
+        ("rejected", reopened().submitted(Step::Reopen(None), Some(Code::OrderClosed)), "!order_reopened"),
+        ("left to an operator", reopened().closed(C::OrderReopened), ""),
+        ("in the second of its cancellation", same_second(), "!reopen_waiting"),
+        ("with an API", same_second().api(), "Refetch"),
+        ("a recheck does not settle that", in_doubt().kind(EventKind::Recheck), "!reopen_waiting"),
+        ("a fetched snapshot does", in_doubt().kind(EventKind::Fetched), "reopen"),
+        ("edited while it was cancelled", second_life(in_sync().total(25).stage(Stage::Cancelled).then().stage(Stage::Purchased)), "change-1"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn goods() {
+    let renamed = || in_sync().with(|facts| facts.current.order.as_mut().unwrap().items[0].sku = Some("CUP".to_owned()));
+    let shipped = || in_sync().shipped(2).with(|facts| facts.shop.is_notified = true);
+    let refunded_early = || in_sync().here(|ours| ours.has_refunded_unshipped = true);
+    let on_the_delivery = || refunded_early().with(|facts| facts.erp.ships_refunded_goods = true);
+    check(vec![
+        ("a new SKU before the export", renamed(), "change-1"),
+        ("a new SKU after it", renamed().status(Status::Confirmed), ""),
+        ("paid after shipping", shipped().paid(true), "paid(20) fulfil-1"),
+        ("only once", shipped().paid(true).here(|ours| ours.paid = 20.into()).submitted(Step::Fulfil(0), None), ""),
+        ("refunded before shipping", refunded_early(), ""),
+        ("and the ERP keeps the goods on the delivery", on_the_delivery(), "!refunded_goods_open"),
+        ("and has shipped them since", in_sync().shipped(6).open(C::RefundedGoodsOpen), "!refunded_goods_open"),
+        ("an operator resends the order", in_sync().then().api().kind(EventKind::FetchRequested), "Refetch"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn payments() {
+    let paid = || in_sync().paid(false);
+    let transfer = || in_sync().paid(true).refund("9", 5);
+    let of = |code, amount: u32| Issue::new(code).amount(amount.into(), euro());
+    let replaced = |state| paid().total(25).then().here(|ours| ours.content = order(25)).issue(of(C::PaymentMismatch, 25), state);
+    check(vec![
+        ("paid", paid(), "paid(20)"),
+        ("only once", paid().here(|ours| ours.paid = 20.into()), ""),
+        ("edited and paid", paid().total(25), "change-1 paid(25)"),
+        ("a card pays before any refund", paid().refund("9", 5), "paid(20) refund-9"),
+        ("a transfer pays after it", transfer(), "paid(15) refund-9"),
+        ("unless the shop dates it later", transfer().fetched(4), "paid(20) refund-9"),
+        ("the shop does not say", transfer().fetch_failed(), "!refund_awaiting_details !payment_awaiting_refund"),
+        ("that refund was booked by hand", transfer().api().refund_issue(C::RefundAwaitingDetails, State::Closed), "paid(15)"),
+        ("the ERP rejected the order", paid().refund("9", 5).status(Status::Rejected), "!payment_awaiting_order"),
+        ("and takes it now", transfer().issue(of(C::PaymentAwaitingOrder, 20), State::Closed), "paid(20) refund-9"),
+        ("while it is being cancelled", paid().status(Status::Cancelling), "paid(20)"),
+        ("after it was cancelled", paid().status(Status::Cancelled), "!payment_not_sent"),
+        ("that issue outlasts the next event", paid().then().status(Status::Cancelled).open(C::PaymentNotSent), "!payment_not_sent"),
+        ("too much", paid().submitted(Step::Pay, Some(Code::Overpayment)), "!payment_mismatch"),
+        ("the order was replaced to fit", replaced(State::Open), "paid(25)"),
+        ("but an operator was first", replaced(State::Closed), ""),
+        ("a smaller total changes nothing", paid().issue(of(C::PaymentMismatch, 25), State::Open), "!payment_mismatch"),
+        ("rejected otherwise", paid().submitted(Step::Pay, Some(Code::Forbidden)), "!payment_not_sent"),
+        ("booked by hand", paid().closed(C::PaymentNotSent), ""),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn refunds() {
+    let refunded = || in_sync().refund("9", 5);
+    let sent = |facts: Facts| facts.here(|ours| ours.refunds.push(("9".to_owned(), true)));
+    let waiting = |facts: Facts| facts.refund_issue(C::RefundAwaitingDetails, State::Open);
+    let unreadable = || refunded().with(|facts| facts.current.refunds = None);
+    let many = (0..21).fold(in_sync(), |facts, id| facts.refund(&id.to_string(), 1));
+    check(vec![
+        ("oldest first", refunded().refund("10", 1), "refund-9 refund-10"),
+        ("only once", sent(refunded()), ""),
+        ("of nothing", in_sync().refund("9", 0), ""),
+        ("its lines are fetched first", refunded().api(), "FetchRefunds"),
+        ("the shop does not respond", refunded().fetch_failed(), "!refund_awaiting_details"),
+        ("the shop does not return it", in_sync().refund("8", 5).fetched(4), "!refund_awaiting_details"),
+        ("neither it nor its order has lines", refunded().unreadable().fetched(4), "!refund_awaiting_details !order_unreadable"),
+        ("the shop responds again", waiting(refunded().fetched(4)), "refund-9"),
+        ("it goes on in the trash", waiting(in_sync().deleted().fetched(4)), "!order_deleted refund-9"),
+        ("booked by hand while it waited", refunded().fetched(4).refund_issue(C::RefundAwaitingDetails, State::Closed), ""),
+        ("rejected", refunded().submitted(Step::Refund("9".to_owned()), Some(Code::RefundTooHigh)), "!refund_not_sent"),
+        ("that stays with the operator", refunded().refund_issue(C::RefundNotSent, State::Open), "!refund_not_sent"),
+        ("until the shop deletes it", in_sync().refund_issue(C::RefundNotSent, State::Open), ""),
+        ("older than the key retention", refunded().with(|facts| facts.now = at(2_000)), "!refund_not_sent"),
+        ("too many", many, "!refunds_unreadable"),
+        ("unreadable", unreadable(), "!refunds_unreadable"),
+        ("unreadable, with an API", unreadable().api(), "!refund_awaiting_details"),
+        ("readable after all were booked by hand", refunded().closed(C::RefundsUnreadable), "!refund_not_sent"),
+        ("sent, then deleted", sent(in_sync()), "!refund_deleted"),
+        ("sent, and only not listed", sent(in_sync()).fetched(4), ""),
+        ("sent, and the shop cannot confirm", sent(in_sync()).fetch_failed(), "!refund_missing"),
+        ("sent, and hidden in the trash", sent(in_sync()).deleted(), "!order_deleted"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn events_without_a_snapshot() {
+    let recheck = || in_sync().then().kind(EventKind::Recheck);
+    let expired = Facts { current: Snapshot::default(), previous: None, ..recheck() };
+    check(vec![
+        ("an unreadable payload", recheck().kind(EventKind::Unreadable("no".to_owned())), "!event_unreadable"),
+        ("a recheck does not end that", recheck().open(C::EventUnreadable), "!event_unreadable"),
+        ("a snapshot does", in_sync().open(C::EventUnreadable), ""),
+        ("a failure ends with the next success", recheck().open(C::InternalError), ""),
+        ("the snapshot has expired", expired.open(C::CancelRejected), "!cancel_rejected"),
+    ]);
+}
+
+/// A retry after an upgrade must have the same fingerprint as the first attempt.
+#[test]
+fn command_bodies_are_frozen() {
+    let line = ShopRefundLine { line_id: "1".to_owned(), qty: 1.into(), amount: 20.into() };
+    let fetched = ShopRefund {
+        reason: Some("Broken".to_owned()),
+        refunded_at: Some(at(4)),
+        lines: vec![line],
+        ..refund("9", 20)
+    };
+    let refunded =
+        in_sync().paid(false).fully_refunded().api().with(|facts| facts.results.refunds = Some(Ok(vec![fetched])));
+    let actions = [plan(&refunded), plan(&in_sync().stage(Stage::Cancelled))].concat();
+    let body = |action: &Action| match action {
+        Action::Submit(_, body) => serde_json::from_str(body).unwrap(),
+        _ => Value::Null,
+    };
+    let expected = json!([
+        {"orderId": "ord_1", "amount": "20", "currency": "EUR", "method": "card", "reference": "pi_1",
+            "paidAt": "2026-03-10T03:00:00.000Z"},
+        {"reason": "It was refunded in the shop."},
+        {"orderId": "ord_1", "amount": "20", "currency": "EUR", "externalRefundId": "9", "reason": "Broken",
+            "items": [{"lineId": "1", "qty": "1", "amount": "20"}], "refundedAt": "2026-03-10T04:00:00.000Z"},
+        {"reason": "It was cancelled in the shop."},
+    ]);
+    assert_eq!(actions.iter().map(body).collect::<Value>(), expected);
+}

@@ -1,0 +1,140 @@
+//! The one rule for events that arrive out of order: a snapshot older than the last applied one is
+//! not applied.
+//!
+//! Equal dates apply in order of arrival, because shops count in whole seconds. A snapshot that we
+//! fetched always applies. A deletion has no date: it marks the order as deleted, and does not keep
+//! a late snapshot, which may bring a payment, from being applied.
+
+use connector::shop::{Snapshot, Topic};
+
+use super::plan::EventKind;
+use crate::store::shop::events::{Event, Source};
+use crate::store::shop::snapshots::ShopOrder;
+
+/// An order's state after an event.
+#[derive(Clone, Debug)]
+pub(super) struct Applied {
+    /// The row to store.
+    pub(super) row: ShopOrder,
+    pub(super) previous: Option<Snapshot>,
+    pub(super) current: Snapshot,
+    pub(super) kind: EventKind,
+}
+
+/// Applies an event to an order. `stored` is the order's row and its parsed snapshot; `incoming` is
+/// the event's parsed body, if it has one.
+pub(super) fn apply(
+    stored: Option<(ShopOrder, Option<Snapshot>)>,
+    event: &Event,
+    topic: Topic,
+    incoming: Option<Result<Snapshot, String>>,
+) -> Applied {
+    let (row, previous) = stored.unwrap_or_else(|| (empty_row(event), None));
+    let is_deleted = row.deleted_at.is_some();
+    let previous = previous.map(|snapshot| Snapshot { deleted: is_deleted, ..snapshot });
+    let known = previous.clone().unwrap_or_else(|| Snapshot { deleted: is_deleted, ..Snapshot::default() });
+    let always_applies = matches!(event.source, Source::Fetch | Source::Import);
+    let is_stale = |snapshot: &Snapshot| snapshot.modified_at.is_some() && snapshot.modified_at < row.modified_at;
+    let incoming = match incoming {
+        Some(Ok(snapshot)) if always_applies || !is_stale(&snapshot) => snapshot,
+        other => {
+            let kind = match other {
+                Some(Ok(stale)) => EventKind::Stale(Box::new(stale)),
+                Some(Err(detail)) => EventKind::Unreadable(detail),
+                None if event.source == Source::Import => EventKind::Confirmed,
+                None if event.source == Source::Fetch => EventKind::FetchRequested,
+                None => EventKind::Recheck,
+            };
+            return Applied { row, previous, current: known, kind };
+        }
+    };
+
+    let kind = match (event.source, topic) {
+        (Source::Fetch, _) => EventKind::Fetched,
+        (Source::Import, _) => EventKind::Confirmed,
+        (_, Topic::Created) => EventKind::Placed,
+        _ => EventKind::Updated,
+    };
+    // Without proof that it is from after the deletion, a snapshot does not undo it.
+    let is_restored = always_applies || topic == Topic::Restored || incoming.modified_at > row.deleted_at;
+    let deleted_at = if incoming.deleted { Some(event.received_at) } else { row.deleted_at.filter(|_| !is_restored) };
+    let has_same_date = incoming.modified_at.is_some() && incoming.modified_at == row.modified_at;
+    let modified_at = incoming.modified_at.or(row.modified_at);
+    let row = ShopOrder { modified_at, deleted_at, source: event.source, received_at: event.received_at, ..row };
+    if incoming.status.is_empty() {
+        // Only the id: the stored snapshot is still the best description of the order.
+        return Applied { row, previous, current: Snapshot { deleted: true, ..known }, kind };
+    }
+    let current = Snapshot { deleted: deleted_at.is_some(), ..incoming };
+    // The stored snapshot has expired, but its date shows that this is the same one.
+    let previous = previous.or_else(|| has_same_date.then(|| current.clone()));
+    Applied { row: ShopOrder { snapshot: Some(event.body.clone()), ..row }, previous, current, kind }
+}
+
+fn empty_row(event: &Event) -> ShopOrder {
+    ShopOrder {
+        modified_at: None,
+        deleted_at: None,
+        identity: None,
+        source: event.source,
+        received_at: event.received_at,
+        forget_at: None,
+        snapshot: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+
+    use super::*;
+    use crate::db::Timestamp;
+
+    /// An event: source, topic, name, and its date in the shop. Without a date it is a deletion.
+    type Arrival = (Source, Topic, &'static str, Option<i64>);
+
+    /// Applies events that arrive from second 100 on. Returns the name of the current snapshot, and
+    /// whether the order is deleted.
+    fn apply_all(arrivals: &[Arrival]) -> (String, bool) {
+        let at = |seconds| Timestamp::default() + TimeDelta::seconds(seconds);
+        let mut stored: Option<(ShopOrder, Option<Snapshot>)> = None;
+        for (second, &(source, topic, name, date)) in (100..).zip(arrivals) {
+            let snapshot = Snapshot {
+                status: name.to_owned(),
+                modified_at: date.map(at),
+                deleted: date.is_none(),
+                ..Snapshot::default()
+            };
+            let applied = apply(stored, &Event::new("acme", "shop", source, at(second)), topic, Some(Ok(snapshot)));
+            stored = Some((applied.row, Some(applied.current)));
+        }
+        let current = stored.unwrap().1.unwrap();
+        (current.status, current.deleted)
+    }
+
+    #[test]
+    fn an_older_snapshot_is_not_applied() {
+        let webhook = |name, date| (Source::Webhook, Topic::Updated, name, Some(date));
+        let fetched = |name, date| (Source::Fetch, Topic::Updated, name, date);
+        let (first, deletion) = (webhook("a", 5), (Source::Webhook, Topic::Updated, "", None));
+        let restored = (Source::Webhook, Topic::Restored, "b", Some(5));
+        let cases: &[(&str, &[Arrival], &str, bool)] = &[
+            ("a newer one applies", &[first, webhook("b", 6)], "b", false),
+            ("an older one does not", &[first, webhook("b", 4)], "a", false),
+            ("nor does an older poll result", &[first, (Source::Poll, Topic::Updated, "b", Some(4))], "a", false),
+            ("equal dates apply in order of arrival", &[first, webhook("b", 5)], "b", false),
+            ("a fetched one always applies", &[first, fetched("b", Some(1))], "b", false),
+            ("and its date counts from then on", &[first, fetched("b", Some(1)), webhook("c", 2)], "c", false),
+            ("a deletion keeps the snapshot", &[first, deletion], "a", true),
+            ("an order in the trash replaces it", &[first, fetched("trash", None)], "trash", true),
+            ("a deletion keeps the date", &[first, deletion, webhook("b", 4)], "a", true),
+            ("a late snapshot applies, but restores nothing", &[first, deletion, webhook("b", 6)], "b", true),
+            ("one from after the deletion restores", &[first, deletion, webhook("b", 200)], "b", false),
+            ("so does the webhook of a restore", &[first, deletion, restored], "b", false),
+            ("so does a fetch", &[first, deletion, fetched("b", Some(5))], "b", false),
+        ];
+        for (case, arrivals, name, deleted) in cases {
+            assert_eq!(apply_all(arrivals), ((*name).to_owned(), *deleted), "{case}");
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Decides which notification a recipient is due, and builds its text. Pure functions.
+//!
+//! A notification has counts, issue codes and connection errors. It quotes no order, because a chat
+//! service is no place for personal data.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::db::Timestamp;
+use crate::issues::Entry;
+use crate::issues::dead_letters::IssueCode;
+use crate::issues::health::{ConnectionId, Health, State};
+use crate::store::connection::Destination;
+
+/// The most causes that one notification lists.
+const MAX_CAUSES: usize = 10;
+
+/// What a recipient knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Announced {
+    /// The ids of the connections that were announced as down, and not yet as recovered.
+    down: BTreeSet<String>,
+    /// The time of the newest announced issue. `None` if no issue is known to be open.
+    issues_until: Option<Timestamp>,
+}
+
+/// A tenant's state.
+#[derive(Clone, Debug)]
+pub struct Facts {
+    /// The database time.
+    pub now: Timestamp,
+    /// How long a problem must last before it is announced.
+    pub delay: Duration,
+    /// Its connections.
+    pub connections: Vec<Health>,
+    /// The number of its issues.
+    pub issue_count: i64,
+    /// Those that are older than `delay`, newest first.
+    pub issues: Vec<Entry>,
+}
+
+/// A message for an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notification {
+    /// One line.
+    pub subject: String,
+    /// The text.
+    pub paragraphs: Vec<String>,
+}
+
+/// The notification that is due, and what the recipient knows after it. `None` if there is no news.
+#[must_use]
+pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced)> {
+    let (mut announced, mut news) = (known.clone(), Vec::new());
+    // A removed connection gets no recovery notification.
+    announced.down.retain(|id| facts.connections.iter().any(|connection| connection.id.to_string() == *id));
+    for connection in &facts.connections {
+        let has_lasted = connection.since.is_none_or(|since| since + facts.delay <= facts.now);
+        let id = connection.id.to_string();
+        let is_news = connection.state.is_down() && has_lasted && !is_consequence(&connection.id, known, facts);
+        if is_news && announced.down.insert(id.clone()) {
+            news.push(outage(connection));
+        } else if connection.state == State::Healthy && announced.down.remove(&id) {
+            news.push(recovery(connection));
+        }
+    }
+    let newest = facts.issues.first().map(|issue| issue.position().0);
+    if newest > known.issues_until {
+        announced.issues_until = newest;
+        news.push(attention(facts));
+    } else if facts.issue_count == 0 && announced.issues_until.take().is_some() {
+        news.push(("All issues are resolved".to_owned(), "No order needs attention any more.".to_owned()));
+    }
+    let (subjects, paragraphs): (Vec<String>, Vec<String>) = news.into_iter().unzip();
+    (!subjects.is_empty()).then(|| (Notification { subject: subjects.join("; "), paragraphs }, announced))
+}
+
+/// Whether a stock sync fails because of an outage of its ERP or its shop. That includes an outage
+/// which has only just ended, because the sync recovers with its next round.
+fn is_consequence(id: &ConnectionId, known: &Announced, facts: &Facts) -> bool {
+    let ConnectionId::Stock(channel) = id else { return false };
+    let ends = [ConnectionId::Outgoing(Destination::Erp), ConnectionId::Import(channel.clone())];
+    let mut ends = facts.connections.iter().filter(|connection| ends.contains(&connection.id));
+    ends.any(|end| end.state.is_down() || known.down.contains(&end.id.to_string()))
+}
+
+/// A part of the subject, and a paragraph.
+type News = (String, String);
+
+fn outage(connection: &Health) -> News {
+    let state = match connection.state {
+        State::Unavailable => "unavailable",
+        State::Missing => "not configured",
+        _ => "failing",
+    };
+    let subject = format!("{}: {state}", connection.id.label());
+    let since = connection.since.map(|since| since.format(" since %-d %b %H:%M UTC").to_string()).unwrap_or_default();
+    let mut lines = vec![format!("{subject}{since}.")];
+    lines.extend(connection.error.as_ref().map(|(error, _)| format!("Last error: {error}")));
+    if matches!(connection.id, ConnectionId::Outgoing(_)) && connection.state != State::Failing {
+        let backlog = connection.backlog.unwrap_or_default();
+        lines.push(format!("Nothing is lost: messages are stored and will be sent. Waiting now: {backlog}."));
+    }
+    (subject, lines.join("\n"))
+}
+
+fn recovery(connection: &Health) -> News {
+    let subject = format!("{}: healthy again", connection.id.label());
+    let waiting = connection.backlog.filter(|backlog| *backlog > 0);
+    let waiting = waiting.map(|backlog| format!(" Still being processed: {backlog}.")).unwrap_or_default();
+    let text = format!("{subject}.{waiting}");
+    (subject, text)
+}
+
+fn attention(facts: &Facts) -> News {
+    let subject = match facts.issue_count {
+        1 => "1 issue needs attention".to_owned(),
+        count => format!("{count} issues need attention"),
+    };
+    let mut causes = BTreeMap::<String, i64>::new();
+    for issue in &facts.issues {
+        let cause = match issue {
+            Entry::Outbox(stuck) => match &stuck.unmapped {
+                Some(source) => format!("no mapping for {}", source.label()),
+                None if stuck.code() == IssueCode::OrderNotExported => {
+                    "payment or refund waiting for its order".to_owned()
+                }
+                None => stuck.code().as_str().replace('_', " "),
+            },
+            Entry::Inbox(entry) => entry.code().as_str().replace('_', " "),
+        };
+        *causes.entry(cause).or_default() += 1;
+    }
+    let mut causes = Vec::from_iter(causes);
+    causes.sort_by_key(|(_, count)| -count);
+    causes.truncate(MAX_CAUSES);
+    let others = facts.issue_count - causes.iter().map(|(_, count)| count).sum::<i64>();
+    causes.extend((others > 0).then(|| ("other or more recent".to_owned(), others)));
+    let lines: Vec<String> = causes.iter().map(|(cause, count)| format!("- {count} × {cause}")).collect();
+    let text = format!("{subject}:\n{}", lines.join("\n"));
+    (subject, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connectors::MessageType;
+    use crate::issues::dead_letters::{Reason, Stuck};
+    use crate::outbox::Kind;
+    use crate::store::connection::outcome::Outcome;
+
+    fn at(minute: u64) -> Timestamp {
+        Timestamp::default() + Duration::from_mins(minute)
+    }
+
+    fn rejected(minute: u64) -> Entry {
+        Entry::Outbox(Stuck {
+            since: at(minute),
+            reason: Reason::Rejected,
+            order_id: String::new(),
+            operation_id: String::new(),
+            kind: Kind::Erp(MessageType::OrderCreated),
+            last_outcome: Some(Outcome::Rejected),
+            detail: "Jana Novak has no street".to_owned(),
+            unknown_since: None,
+            elsewhere: false,
+            unmapped: None,
+        })
+    }
+
+    /// Each step has the minute, the ERP's state and since when, the issues, and the subject.
+    type Step<'a> = (u64, (State, u64), &'a [u64], Option<&'a str>);
+
+    fn play(steps: &[Step<'_>]) {
+        let mut known = Announced::default();
+        for &(minute, (state, since), issues, subject) in steps {
+            let erp = Health::new(ConnectionId::Outgoing(Destination::Erp), state, Some(0));
+            let facts = Facts {
+                now: at(minute),
+                delay: Duration::from_mins(5),
+                connections: vec![Health { since: Some(at(since)), ..erp }],
+                issue_count: issues.len().try_into().unwrap(),
+                issues: issues
+                    .iter()
+                    .rev()
+                    .filter(|since| *since + 5 <= minute)
+                    .map(|since| rejected(*since))
+                    .collect(),
+            };
+            let planned = plan(&known, &facts);
+            assert_eq!(planned.as_ref().map(|(news, _)| news.subject.as_str()), subject, "minute {minute}");
+            assert!(!format!("{planned:?}").contains("Novak"));
+            known = planned.map_or(known, |(_, announced)| announced);
+        }
+    }
+
+    #[test]
+    fn an_outage_is_announced_once_and_so_is_its_end() {
+        play(&[
+            (1, (State::Unavailable, 0), &[], None),
+            (2, (State::Healthy, 2), &[], None),
+            (15, (State::Unavailable, 10), &[], Some("ERP: unavailable")),
+            (60, (State::Unavailable, 10), &[], None),
+            (61, (State::Failing, 10), &[], None),
+            (62, (State::Paused, 62), &[], None),
+            (70, (State::Healthy, 70), &[], Some("ERP: healthy again")),
+            (80, (State::Paused, 71), &[], None),
+            (90, (State::NotUsed, 81), &[], None),
+        ]);
+    }
+
+    #[test]
+    fn a_stock_sync_is_announced_only_if_it_fails_by_itself() {
+        let mut known = Announced::default();
+        for (erp, subject) in [
+            (State::Unavailable, "ERP: unavailable"),
+            (State::Healthy, "ERP: healthy again"),
+            (State::Healthy, "Stock sync to web: failing"),
+        ] {
+            let connections = vec![
+                Health::new(ConnectionId::Outgoing(Destination::Erp), erp, Some(0)),
+                Health::new(ConnectionId::Stock("web".to_owned()), State::Failing, None),
+            ];
+            let facts = Facts { now: at(0), delay: Duration::ZERO, connections, issue_count: 0, issues: Vec::new() };
+            let (notification, announced) = plan(&known, &facts).unwrap();
+            assert_eq!(notification.subject, subject);
+            known = announced;
+        }
+    }
+
+    #[test]
+    fn only_new_issues_are_news() {
+        let healthy = (State::Healthy, 0);
+        play(&[
+            (4, healthy, &[1, 2], None),
+            (7, healthy, &[1, 2], Some("2 issues need attention")),
+            (30, healthy, &[2], None),
+            (40, (State::Unavailable, 31), &[2, 31], Some("ERP: unavailable; 2 issues need attention")),
+            (50, healthy, &[49], Some("ERP: healthy again")),
+            (51, healthy, &[], Some("All issues are resolved")),
+            (52, healthy, &[], None),
+        ]);
+    }
+}

@@ -1,0 +1,146 @@
+//! Exports an order again after the ERP has lost it.
+//!
+//! The original payload is enqueued as a new message with an unknown outcome, so the relay looks
+//! the order up before it sends. The original operation stays final: the message belongs to a new
+//! operation, which reports its result.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use diesel::prelude::*;
+
+use crate::connectors::MessageType;
+use crate::db::schema::{claims, operations, orders, outbox};
+use crate::db::{Db, DbError};
+use crate::on_db;
+use crate::outbox::{self as messages, Cause, Kind, State};
+use crate::store::audit_log::{self, Entry};
+use crate::store::order::{self, Change, Status};
+
+/// How long to wait for a concurrent transaction that has locked the order.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// The command name of a re-export's operation. Clients cannot submit it.
+const COMMAND: &str = "orders.repeat";
+
+/// The state of an order's latest export.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExportState {
+    /// Waiting or in flight.
+    Pending,
+    /// A dead letter: the operation is `unresolved` and needs an operator.
+    Unresolved,
+    /// Delivered as the message with this id, which can be repeated.
+    Delivered(String),
+    /// No export can be repeated: it expired with its idempotency key, was never delivered, or
+    /// the order was amended since.
+    NotRepeatable,
+}
+
+/// The export states of these orders, by order id. An order without an entry is
+/// [`ExportState::NotRepeatable`]. That includes erased orders, whose payload no longer has the
+/// customer's data.
+pub fn export_states(
+    db: &mut Db,
+    tenant_id: &str,
+    order_ids: &[String],
+) -> Result<BTreeMap<String, ExportState>, DbError> {
+    let its_order = orders::tenant_id.eq(outbox::tenant_id).and(orders::order_id.eq(outbox::order_id));
+    let exports: Vec<(String, String, Kind, State)> = on_db!(db, conn => outbox::table
+        .inner_join(orders::table.on(its_order))
+        .filter(orders::erased_at.is_null())
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::order_id.eq_any(order_ids))
+        .filter(outbox::kind.eq_any([Kind::exports(), vec![Kind::Erp(MessageType::OrderAmended)]].concat()))
+        // Message ids are time-ordered.
+        .order(outbox::message_id)
+        .select((outbox::order_id, outbox::message_id, outbox::kind, outbox::state))
+        .load(conn))?;
+    let export_states = exports.into_iter().map(|(order_id, message_id, kind, state)| {
+        let export_state = match state {
+            _ if !kind.is_export() => ExportState::NotRepeatable,
+            State::Waiting | State::Leased => ExportState::Pending,
+            State::DeadLetter => ExportState::Unresolved,
+            State::Delivered => ExportState::Delivered(message_id),
+            State::Rejected | State::Abandoned | State::Withdrawn => ExportState::NotRepeatable,
+        };
+        (order_id, export_state)
+    });
+    // The last message of an order wins: earlier ones were withdrawn, rejected or repeated.
+    Ok(export_states.collect())
+}
+
+/// Who requested a re-export and why, for the audit log.
+#[derive(Clone, Copy, Debug)]
+pub struct ReexportRequest<'a> {
+    /// The client id.
+    pub who: &'a str,
+    /// The reason.
+    pub reason: &'a str,
+    /// The W3C trace id of the request.
+    pub trace_id: &'a str,
+}
+
+/// Queues a re-export of a `confirmed` order. Returns `false` and writes nothing if the order has
+/// another status by now, or its latest export is not delivered.
+pub fn reexport(db: &mut Db, tenant_id: &str, order_id: &str, request: ReexportRequest<'_>) -> Result<bool, DbError> {
+    db.transaction(LOCK_WAIT, |db| {
+        let Some(order) = order::lock(db, tenant_id, order_id)? else { return Ok(false) };
+        // The messages of the order cannot change while its row is locked.
+        let export_state = export_states(db, tenant_id, &[order_id.to_owned()])?.remove(order_id);
+        let (Some(ExportState::Delivered(message_id)), Status::Confirmed) = (export_state, order.status) else {
+            return Ok(false);
+        };
+        let operation_id = format!("op_{}", uuid::Uuid::new_v4().simple());
+        let now = db.now()?;
+        let cause = Cause { tenant_id, operation_id: &operation_id, trace_id: request.trace_id, now, has_erp: true };
+        begin_operation(db, cause, order_id, request.who)?;
+        messages::repeat(db, cause, &message_id)?;
+        let change = Change { operation_id: Some(&operation_id), ..Change::default() };
+        order::change(db, tenant_id, &order, &change, now)?;
+        let entry = Entry {
+            tenant_id,
+            decision_id: &operation_id,
+            target: &order.operation_id,
+            who: request.who,
+            decision: "hand over",
+            erp_reference: None,
+            reason: Some(request.reason),
+            trace_id: request.trace_id,
+            now,
+        };
+        audit_log::record(db, &entry)?;
+        Ok(true)
+    })
+}
+
+/// Inserts an operation that no client submitted. It gets a claim like any other, so that retention
+/// deletes it.
+fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &str, who: &str) -> Result<(), DbError> {
+    let claim = (
+        claims::tenant_id.eq(cause.tenant_id),
+        claims::client_id.eq(who),
+        claims::command.eq(COMMAND),
+        claims::idempotency_key.eq(cause.operation_id),
+        claims::fingerprint.eq(""),
+        claims::operation_id.eq(cause.operation_id),
+        claims::created_at.eq(cause.now),
+    );
+    on_db!(&mut *db, conn => diesel::insert_into(claims::table).values(claim).execute(conn))?;
+    let operation = (
+        operations::tenant_id.eq(cause.tenant_id),
+        operations::operation_id.eq(cause.operation_id),
+        operations::client_id.eq(who),
+        operations::command.eq(COMMAND),
+        operations::idempotency_key.eq(cause.operation_id),
+        operations::status.eq("processing"),
+        operations::order_id.eq(order_id),
+        operations::reply_status.eq(200),
+        operations::reply_content_type.eq("application/json"),
+        operations::trace_id.eq(cause.trace_id),
+        operations::created_at.eq(cause.now),
+        operations::updated_at.eq(cause.now),
+    );
+    on_db!(db, conn => diesel::insert_into(operations::table).values(operation).execute(conn))?;
+    Ok(())
+}

@@ -1,0 +1,372 @@
+//! The relay delivers the messages of all tenants. Any number of relays can share one database.
+//!
+//! Everything it does to a queue goes through [`Relay::tick`]: one transaction that records the
+//! attempts that have finished, and leases the messages that may be sent next. A queue holds one
+//! tenant's messages for one destination.
+//!
+//! Delivery is at least once, and takes effect once: the relay resends a message only when that is
+//! safe, or when an operator allows it. A message goes through six steps.
+//!
+//! 1. **Enqueue.** A command writes the message in its own transaction (`outbox`). If the command
+//!    rolls back, the message never existed.
+//! 2. **Lease.** The [`Relay`] finds queues with due messages ([`due`]) and leases them
+//!    ([`lease`]). The messages of one order go in sequence (`ordering`), and none goes while the
+//!    connection's `circuit_breaker` is open. No transaction is open during the next two steps.
+//! 3. **Verify.** If an earlier attempt may have arrived, `deliver` looks the message up first,
+//!    resends it where the destination deduplicates, or leaves the question to an operator.
+//! 4. **Send**, once. Each destination implements `Transport` in one file under `destination`.
+//! 5. **Plan.** `retry::plan` turns the result into the message's next state: waiting for
+//!    another attempt, final, or a dead letter.
+//! 6. **Record.** One transaction ([`record`]) stores the plan, updates the order and the operation
+//!    (`order::transition`), and leases the next messages, which is step 2 again.
+//!
+//! If a relay dies, its leases expire, and another relay continues at step 3. Dead letters and
+//! rejected orders become [issues](crate::issues), which an operator resolves.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{sleep, timeout};
+
+use crate::config::Config;
+use crate::db::{Db, DbError, Pool};
+use crate::outbox::{Leased, Queue, ordering};
+use crate::store::connection::outcome::{self, Failure, Outcome};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::trace::{self, Span, SpanKind, traceparent};
+use crate::workers;
+
+mod circuit_breaker;
+mod connect;
+mod deliver;
+mod destination;
+pub mod due;
+pub mod lease;
+mod policy;
+pub mod record;
+mod report;
+mod retry;
+
+pub use connect::connect;
+pub use destination::ping;
+pub use destination::shop::ToShop;
+use destination::{AnyTransport, Destinations};
+use lease::LeasePolicy;
+use policy::DeliveryPolicy;
+use record::{Committed, Mode};
+use report::{FinishedAttempt, Next, Report, Uncertainty};
+pub use retry::Plan;
+
+/// Attempts that finish within this time of each other are recorded together. It is about the
+/// duration of one commit.
+const BATCH_WINDOW: Duration = Duration::from_millis(2);
+
+/// The delay between two tries to record an attempt.
+const RECORD_RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// How often to reset due times that a wrong database clock has set too far ahead.
+const CLAMP_INTERVAL: Duration = Duration::from_mins(1);
+
+/// How long startup and shutdown wait for the database to resume misconfigured connections.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Delivers messages to ERPs, mail servers and shops.
+#[allow(missing_debug_implementations, reason = "the pool and the gateways have no Debug")]
+pub struct Relay {
+    pool: Pool,
+    destinations: Destinations,
+    metrics: Arc<Metrics>,
+    policy: DeliveryPolicy,
+    leasing: LeasePolicy,
+    poll_interval: Duration,
+    /// Set at shutdown: nothing more is leased.
+    is_stopping: AtomicBool,
+    /// Set when shutdown cannot wait any longer: attempts in flight end at once.
+    is_aborted: watch::Sender<bool>,
+}
+
+/// A leased message, ready for its attempt.
+struct Job {
+    transport: Result<AnyTransport, Failure>,
+    leased: Leased,
+    lease_start: Instant,
+}
+
+impl Relay {
+    /// Creates a relay that uses connections of `pool`.
+    #[must_use]
+    pub fn new(config: &Config, pool: Pool, metrics: Arc<Metrics>) -> Relay {
+        Relay {
+            pool,
+            destinations: Destinations::new(config),
+            metrics,
+            policy: DeliveryPolicy::new(config),
+            leasing: LeasePolicy { parallel: config.relay_parallel, length: config.lease, takes_over: true },
+            poll_interval: config.relay_interval,
+            is_stopping: AtomicBool::new(false),
+            is_aborted: watch::Sender::new(false),
+        }
+    }
+
+    /// Delivers messages until `stop` resolves, and then waits for the attempts in flight.
+    ///
+    /// Database errors are logged and retried. They lose no message, because its lease expires.
+    pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
+        self.resume_misconfigured().await;
+        let stop = stop.map(|()| self.is_stopping.store(true, Ordering::Relaxed));
+        let due = async || self.pool.run(due::queues).await;
+        let serve = async |queue: Queue| self.serve(&queue).await;
+        tokio::select! {
+            () = workers::keyed_until(stop, "relay", self.poll_interval, due, Queue::to_string, serve) => {}
+            () = workers::every("relay clock check", CLAMP_INTERVAL, async || self.clamp_due_times().await) => {}
+        }
+        // During a rolling deploy of a new secret, this process may have failed last, with the old
+        // one.
+        self.resume_misconfigured().await;
+    }
+
+    /// Ends the attempts in flight as if their connections had broken, so that they are recorded
+    /// before the process exits. Otherwise their leases would block other messages until they
+    /// expire.
+    pub fn abort_attempts(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.is_aborted.send_replace(true);
+    }
+
+    /// Delivers the messages of one queue until none is due.
+    pub async fn serve(self: &Arc<Relay>, queue: &Queue) -> Result<(), DbError> {
+        let jobs = self.tick(queue, &[], Mode::RecordAndLease(self.leasing)).await?;
+        self.drive(queue, jobs, true).await;
+        Ok(())
+    }
+
+    /// Like [`Relay::serve`] for every due queue, but leases only once, so that a test can advance
+    /// step by step. Returns the number of attempts.
+    pub async fn run_once(self: &Arc<Relay>) -> Result<usize, DbError> {
+        let queues = self.pool.run(due::queues).await?;
+        let ticks = queues.iter().map(|queue| self.tick(queue, &[], Mode::RecordAndLease(self.leasing)));
+        let leased = join_all(ticks).await.into_iter().zip(&queues);
+        let rounds = leased.map(async |(jobs, queue)| {
+            let jobs = jobs.inspect_err(|error| log_failed_tick(queue, error)).unwrap_or_default();
+            let attempts = jobs.len();
+            self.drive(queue, jobs, false).await;
+            attempts
+        });
+        Ok(join_all(rounds).await.into_iter().sum())
+    }
+
+    /// Resets due times that lie further ahead than the settings allow.
+    pub async fn clamp_due_times(&self) -> Result<(), DbError> {
+        let (max_delay, lease) = (self.max_delay(), self.policy.lease);
+        let messages = self.pool.run(move |db| due::clamp(db, max_delay, lease)).await?;
+        if messages > 0 {
+            log::warn!(messages; "reset due times that were too far ahead; the database clock may have been wrong");
+        }
+        Ok(())
+    }
+
+    /// The longest delay that the settings can produce.
+    fn max_delay(&self) -> Duration {
+        self.policy.retry.cap.max(self.policy.settle_window).max(self.policy.lease).max(ordering::POSTPONED_FOR)
+    }
+
+    async fn resume_misconfigured(&self) {
+        let resumed = timeout(RESUME_TIMEOUT, self.pool.run(connect::resume_misconfigured)).await;
+        if let Err(error) = resumed.unwrap_or(Err(DbError::NoResponse)) {
+            log::warn!(error:%; "cannot resume misconfigured connections early");
+        }
+    }
+
+    /// Attempts `jobs` concurrently, and records each as it finishes, so a slow one delays only
+    /// itself. With `refill`, free slots are filled with due messages until none is left.
+    async fn drive(self: &Arc<Relay>, queue: &Queue, mut jobs: Vec<Job>, refill: bool) {
+        let (mut in_flight, mut unrecorded) = (JoinSet::new(), JoinSet::new());
+        loop {
+            for job in jobs {
+                in_flight.spawn(Arc::clone(self).attempt(job));
+            }
+            if in_flight.is_empty() && unrecorded.is_empty() {
+                return;
+            }
+            let finished = tokio::select! {
+                Some(first) = in_flight.join_next() => collect_batch(first, &mut in_flight).await,
+                Some(_) = unrecorded.join_next() => Vec::new(),
+                () = sleep(self.poll_interval) => Vec::new(),
+            };
+            // An expired lease may be our own, with a result that is still to be recorded.
+            let leasing = LeasePolicy { takes_over: unrecorded.is_empty(), ..self.leasing };
+            let mode = if refill { Mode::RecordAndLease(leasing) } else { Mode::Record };
+            jobs = self.tick(queue, &finished, mode).await.unwrap_or_else(|error| {
+                log_failed_tick(queue, &error);
+                for attempt in finished {
+                    unrecorded.spawn(Arc::clone(self).retry_record(queue.clone(), attempt));
+                }
+                Vec::new()
+            });
+        }
+    }
+
+    /// Records `finished` and leases the next messages, in one transaction.
+    ///
+    /// If the response to COMMIT is lost, the new leases are not used. They expire like those of a
+    /// crashed relay.
+    async fn tick(&self, queue: &Queue, finished: &[FinishedAttempt], mode: Mode) -> Result<Vec<Job>, DbError> {
+        let mode = match mode {
+            Mode::RecordAndLease(_) if self.is_stopping.load(Ordering::Relaxed) => Mode::Record,
+            mode => mode,
+        };
+        if finished.is_empty() && !matches!(mode, Mode::RecordAndLease(_)) {
+            return Ok(Vec::new());
+        }
+        let (target, finished, policy) = (queue.clone(), finished.to_vec(), self.policy);
+        let transaction = move |db: &mut Db| {
+            // Read before the database's clock, so the lease never ends later here than there.
+            let lease_start = Instant::now();
+            let committed = match mode {
+                Mode::RecordAndLease(leasing) if finished.is_empty() => {
+                    Committed { lost: Vec::new(), leased: lease::lease(db, &target, leasing)? }
+                }
+                _ => record::commit_attempts(db, &target, &finished, &policy, mode)?,
+            };
+            Ok((lease_start, committed))
+        };
+        let (lease_start, Committed { lost, leased }) = self.pool.run(transaction).await?;
+        for message_id in lost {
+            self.metrics.count_lost_lease();
+            log::warn!(message_id:%; "an attempt lost its lease before it was recorded");
+        }
+        let Some((connection, leased)) = leased.filter(|(_, leased)| !leased.is_empty()) else { return Ok(Vec::new()) };
+        if self.is_stopping.load(Ordering::Relaxed) {
+            self.release(queue, leased).await;
+            return Ok(Vec::new());
+        }
+        let transport = self.destinations.open(&connection);
+        Ok(leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, lease_start }).collect())
+    }
+
+    /// Releases messages that were leased while shutdown began. Shutdown might abort their
+    /// attempts, and leave unknown outcomes.
+    async fn release(&self, queue: &Queue, unsent: Vec<Leased>) {
+        let tenant_id = queue.tenant_id.clone();
+        if let Err(error) = self.pool.run(move |db| record::release(db, &tenant_id, &unsent)).await {
+            log::warn!(queue:%, error:%; "cannot release unsent leases; they will expire");
+        }
+    }
+
+    /// Records one attempt on its own after its batch failed, because another one may be the cause.
+    ///
+    /// Giving up turns a known outcome into an unknown one, so this keeps trying and renews the
+    /// lease. Repeating a commit that did succeed is harmless: the token no longer matches.
+    async fn retry_record(self: Arc<Relay>, queue: Queue, attempt: FinishedAttempt) {
+        let (message_id, length) = (&attempt.leased.message_id, self.policy.lease);
+        let mut tries_left = self.max_delay().as_millis() / RECORD_RETRY_DELAY.as_millis();
+        loop {
+            let leased = attempt.leased.clone();
+            // Whatever makes this fail also fails the next statement, which reports it.
+            let _ = self.pool.run(move |db| lease::renew(db, &leased, length)).await;
+            let Err(error) = self.tick(&queue, std::slice::from_ref(&attempt), Mode::Retry).await else { return };
+            if !should_retry(&error, &mut tries_left) {
+                return log::error!(message_id:%, error:%; "cannot record an attempt; its lease will expire");
+            }
+            sleep(RECORD_RETRY_DELAY).await;
+        }
+    }
+
+    async fn attempt(self: Arc<Relay>, Job { transport, leased, lease_start }: Job) -> FinishedAttempt {
+        if leased.reclaimed {
+            self.metrics.count_reclaimed();
+        }
+        let mut span = attempt_span(&leased);
+        let mut is_aborted = self.is_aborted.subscribe();
+        let abort = async move { drop(is_aborted.wait_for(|is_aborted| *is_aborted).await) };
+        let report = match transport {
+            // A message that keeps killing its relay has a retry budget like any other.
+            _ if leased.reclaimed && leased.spent.unsigned_abs() >= self.policy.retry.attempts => {
+                Report::still_unknown("the relay stopped repeatedly while sending this message", Next::Operator)
+            }
+            _ if leased.elsewhere => {
+                let detail = "it may have arrived at the address that was connected before; look there first";
+                Report::still_unknown(detail, Next::Operator)
+            }
+            Ok(transport) => {
+                let parent = span.traceparent().unwrap_or_else(|| trace::unrecorded_parent(&leased.trace_id));
+                traceparent::scope(Some(parent), transport.deliver(&leased, &self.policy, lease_start, abort)).await
+            }
+            Err(failure) => Report::new(Err(failure), Uncertainty::Unchanged),
+        };
+        let name = Outcome::of(&report.result).as_str();
+        self.metrics.count_attempt(leased.kind.as_str(), name);
+        span.set("orders.outcome", name);
+        if report.result.is_err() {
+            span.fail(name);
+        }
+        log::info!(
+            target: "order_service::delivery",
+            trace_id:% = leased.trace_id, tenant:% = leased.tenant_id, operation:% = leased.operation_id,
+            order:% = leased.order_id, message_id:% = leased.message_id, kind = leased.kind.as_str(),
+            attempt = leased.number, outcome = name, detail:% = outcome::detail(&report.result);
+            "delivery attempt"
+        );
+        FinishedAttempt { leased, report }
+    }
+}
+
+/// Continues the trace of the transaction that wrote the message.
+fn attempt_span(leased: &Leased) -> Span {
+    let mut span = Span::start("deliver", SpanKind::Client, &leased.trace_id, Some(&leased.traceparent));
+    span.rename(format_args!("deliver {}", leased.kind.as_str()));
+    span.set("orders.tenant", &leased.tenant_id);
+    span.set("orders.order_id", &leased.order_id);
+    span.set("orders.message_id", &leased.message_id);
+    span.set_number("orders.attempt", leased.number);
+    span
+}
+
+fn log_failed_tick(queue: &Queue, error: &DbError) {
+    log::warn!(queue:%, error:%; "the relay cannot record or lease messages, and will retry");
+}
+
+/// Returns the first finished attempt, and those that finish right after it.
+async fn collect_batch(
+    first: Result<FinishedAttempt, JoinError>,
+    in_flight: &mut JoinSet<FinishedAttempt>,
+) -> Vec<FinishedAttempt> {
+    let (mut batch, mut next) = (Vec::new(), Some(first));
+    while let Some(joined) = next {
+        match joined {
+            Ok(attempt) => batch.push(attempt),
+            Err(error) => log::error!(error:%; "an attempt panicked; its lease will expire"),
+        }
+        next = timeout(BATCH_WINDOW, in_flight.join_next()).await.unwrap_or(None);
+    }
+    batch
+}
+
+/// Whether to try again to record an attempt. While the database is down or full nothing else can
+/// proceed either, so there is no limit. Other errors may concern this message alone.
+fn should_retry(error: &DbError, tries_left: &mut u128) -> bool {
+    if error.is_disk_full() || matches!(error, DbError::Unreachable(_)) {
+        return true;
+    }
+    *tries_left = tries_left.saturating_sub(1);
+    *tries_left > 0 && !matches!(error, DbError::Bug(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DbError, should_retry};
+
+    #[test]
+    fn a_result_is_kept_for_as_long_as_the_database_is_down() {
+        let mut tries_left = 2;
+        let down = || DbError::Unreachable(String::new());
+        let errors = [down(), down(), down(), DbError::Busy, DbError::Busy];
+        assert_eq!(errors.map(|error| should_retry(&error, &mut tries_left)), [true, true, true, true, false]);
+        assert!(!should_retry(&DbError::Bug(String::new()), &mut 9));
+    }
+}

@@ -1,0 +1,81 @@
+//! What a change of a connection means for its messages.
+
+use std::time::Duration;
+
+use diesel::dsl::sql;
+use diesel::prelude::*;
+use diesel::sql_types::Bool;
+
+use super::circuit_breaker::THRESHOLD;
+use crate::db::schema::outbox;
+use crate::db::{Db, DbError};
+use crate::on_db;
+use crate::outbox::{PENDING, State};
+use crate::store::connection::outcome::Outcome;
+use crate::store::connection::{self, Connection, Destination, NO_ERP};
+
+/// How long to wait for a relay that has locked the connection.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// Lets misconfigured connections probe at once, and makes denied refunds due. A restart may have
+/// fixed a secret.
+pub(super) fn resume_misconfigured(db: &mut Db) -> Result<(), DbError> {
+    connection::resume_misconfigured(db, THRESHOLD)?;
+    let now = db.now()?;
+    on_db!(db, conn => diesel::update(outbox::table
+        .filter(outbox::destination.eq(Destination::Refunds))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::state.eq(State::Waiting))
+        .filter(outbox::next_attempt_at.gt(now))
+        .filter(outbox::last_outcome.eq(Outcome::Misconfigured)))
+        .set(outbox::next_attempt_at.eq(now))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Creates or replaces a connection.
+///
+/// A message that may have reached the old address is never sent to a new one without an operator's
+/// decision. Returns the number of such messages.
+pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
+    db.transaction(LOCK_WAIT, |db| {
+        let has_moved = connection::replace(db, wanted)?;
+        let now = db.now()?;
+        let its_messages =
+            || outbox::tenant_id.eq(&wanted.tenant_id).and(outbox::destination.eq_any(wanted.destination.sharing()));
+        // The operator has probably fixed something, so skip the backoff.
+        on_db!(&mut *db, conn => diesel::update(outbox::table
+            .filter(its_messages())
+            .filter(sql::<Bool>(PENDING))
+            .filter(outbox::state.eq(State::Waiting))
+            .filter(outbox::next_attempt_at.gt(now))
+            .filter(outbox::last_outcome.eq_any([Outcome::NotDelivered, Outcome::Unavailable, Outcome::Misconfigured])))
+            .set(outbox::next_attempt_at.eq(now))
+            .execute(conn))?;
+        if !has_moved {
+            return Ok(0);
+        }
+        // Leased messages may still reach the old address.
+        on_db!(&mut *db, conn => diesel::update(outbox::table
+            .filter(its_messages())
+            .filter(outbox::state.eq(State::Leased)))
+            .set(outbox::elsewhere.eq(1))
+            .execute(conn))?;
+        if wanted.kind == NO_ERP {
+            // These messages will be withdrawn, so there is nothing to wait for.
+            on_db!(&mut *db, conn => diesel::update(outbox::table
+                .filter(its_messages())
+                .filter(outbox::state.eq(State::Waiting))
+                .filter(outbox::next_attempt_at.gt(now)))
+                .set(outbox::next_attempt_at.eq(now))
+                .execute(conn))?;
+        }
+        let unknown = on_db!(db, conn => diesel::update(outbox::table
+            .filter(its_messages())
+            .filter(outbox::state.eq(State::Waiting))
+            .filter(outbox::unknown_since.is_not_null()))
+            .set((outbox::elsewhere.eq(1), outbox::next_attempt_at.eq(now)))
+            .execute(conn));
+        Ok(unknown?)
+    })
+}

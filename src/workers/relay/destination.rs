@@ -1,0 +1,85 @@
+//! The transports: one file per destination, each implementing `Transport`.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::deliver::deliver;
+use super::policy::DeliveryPolicy;
+use super::report::Report;
+use crate::config::Config;
+use crate::connectors::{Gateways, Mailers};
+use crate::db::Timestamp;
+use crate::outbox::Leased;
+use crate::store::connection::outcome::Failure;
+use crate::store::connection::{Connection, Destination};
+
+mod erp;
+mod mail;
+pub(super) mod shop;
+
+/// The HTTP and mail clients that all transports of a process share.
+pub(super) struct Destinations {
+    gateways: Gateways,
+    mailers: Mailers,
+}
+
+/// The transport to one destination of one tenant.
+#[derive(Clone)]
+pub(super) enum AnyTransport {
+    Erp(Arc<erp::ToErp>),
+    Mail(Arc<mail::ToMail>),
+    Shop(Arc<shop::ToShop>),
+}
+
+impl Destinations {
+    pub(super) fn new(config: &Config) -> Destinations {
+        Destinations {
+            gateways: Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private),
+            mailers: Mailers::new(config.secrets.clone(), config.erp_allow_private),
+        }
+    }
+
+    /// Creates the transport of a connection, without contacting the destination.
+    ///
+    /// # Errors
+    /// [`Failure::Misconfigured`], with a text that says what to change.
+    pub(super) fn open(&self, connection: &Connection) -> Result<AnyTransport, Failure> {
+        match connection.destination {
+            Destination::Erp | Destination::Refunds => {
+                erp::ToErp::open(&self.gateways, connection).map(Arc::new).map(AnyTransport::Erp)
+            }
+            Destination::Mail => mail::ToMail::open(&self.mailers, connection).map(Arc::new).map(AnyTransport::Mail),
+            Destination::Shop(_) => {
+                shop::ToShop::open(&self.gateways, connection).map(Arc::new).map(AnyTransport::Shop)
+            }
+        }
+    }
+}
+
+/// Checks that a connection's remote system is reachable and accepts the credentials. It changes
+/// nothing there.
+pub async fn ping(config: &Config, connection: &Connection, now: Timestamp) -> Result<String, Failure> {
+    let Destinations { gateways, mailers } = Destinations::new(config);
+    match connection.destination {
+        Destination::Erp | Destination::Refunds => gateways.open(connection)?.ping(now).await,
+        Destination::Mail => mailers.open(connection)?.ping(config.erp_timeout).await,
+        Destination::Shop(_) => shop::ToShop::open(&gateways, connection)?.ping(now).await,
+    }
+}
+
+impl AnyTransport {
+    /// Makes one attempt. See [`deliver`].
+    pub(super) async fn deliver(
+        &self,
+        leased: &Leased,
+        policy: &DeliveryPolicy,
+        lease_start: Instant,
+        abort: impl Future<Output = ()>,
+    ) -> Report {
+        match self {
+            AnyTransport::Erp(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
+            AnyTransport::Shop(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
+            AnyTransport::Mail(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
+        }
+    }
+}

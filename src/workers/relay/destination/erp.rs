@@ -1,0 +1,66 @@
+//! The transport to a tenant's ERP, through the gateway of its kind.
+
+use std::time::Instant;
+
+use crate::connectors::http::response_timeout;
+use crate::connectors::{Gateway, Gateways, MessageType, Outgoing, Pending, Verification};
+use crate::outbox::Leased;
+use crate::store::connection::Connection;
+use crate::store::connection::deadline::{await_response, work_until};
+use crate::store::connection::outcome::{Failure, Receipt};
+use crate::workers::relay::deliver::Transport;
+use crate::workers::relay::policy::DeliveryPolicy;
+
+pub(in crate::workers::relay) struct ToErp(Box<dyn Gateway>);
+
+impl ToErp {
+    pub(super) fn open(gateways: &Gateways, connection: &Connection) -> Result<ToErp, Failure> {
+        gateways.open(connection).map(ToErp)
+    }
+}
+
+impl Transport for ToErp {
+    type Message = Outgoing;
+
+    fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
+        let attempt = (leased.number, leased.leased_at);
+        let message = Outgoing::new(&leased.message_id, &leased.payload, attempt)?;
+        let settled_at = leased.settled_at(policy.settle_window);
+        Ok(Outgoing { spent: leased.spent, restored_at: leased.restored_at, settled_at, ..message })
+    }
+
+    fn verification(&self, message: &Outgoing) -> Verification {
+        message.verification(&*self.0)
+    }
+
+    async fn lookup(&self, message: &Outgoing, deadline: Instant) -> Result<Option<Receipt>, Failure> {
+        with_deadline(deadline, self.0.find(message)).await
+    }
+
+    /// A webhook cannot look up a payment, refund or cancellation, but its lookup of their order
+    /// shows that it is up. Odoo and Tryton are read before each write anyway.
+    fn can_check_health(&self) -> bool {
+        self.0.verification(MessageType::OrderCreated) == Verification::LookupAndWait
+    }
+
+    async fn send(&self, message: &Outgoing, deadline: Instant) -> Result<Receipt, Failure> {
+        // Only a webhook needs an operator. It sends a single request, so a late response can still
+        // be read. Other gateways might start their next request after the deadline.
+        if self.verification(message) == Verification::Manual {
+            return await_response(deadline, self.0.send(message)).await.unwrap_or_else(|_| Err(response_timeout()));
+        }
+        with_deadline(deadline, self.0.send(message)).await
+    }
+
+    async fn advance(&self, message: &Outgoing, deadline: Instant) -> Result<Option<String>, Failure> {
+        if !message.message_type.is_export() {
+            return Ok(None);
+        }
+        with_deadline(deadline, self.0.advance(message)).await
+    }
+}
+
+/// A gateway that hangs despite its own timeout must not outlive the lease.
+async fn with_deadline<T>(deadline: Instant, request: Pending<'_, T>) -> Result<T, Failure> {
+    work_until(deadline, request).await.unwrap_or_else(|| Err(response_timeout()))
+}

@@ -1,0 +1,92 @@
+//! Finds the queues with due messages, and keeps due times within bounds.
+
+use std::time::Duration;
+
+use diesel::dsl::{case_when, sql};
+use diesel::prelude::*;
+use diesel::sql_types::{Bool, Text, Timestamp};
+
+use crate::db::schema::{connections, outbox};
+use crate::db::{self, Db, DbError};
+use crate::on_db;
+use crate::outbox::{PENDING, Queue, State};
+use crate::store::connection::Destination;
+
+/// Another transaction may write a time that is based on a slightly later "now" than ours.
+const CLOCK_MARGIN: Duration = Duration::from_secs(10);
+
+#[derive(QueryableByName)]
+struct DueQueue {
+    #[diesel(sql_type = Text)]
+    tenant_id: String,
+    #[diesel(sql_type = Text)]
+    destination: String,
+}
+
+#[derive(QueryableByName)]
+struct HasDue {
+    #[diesel(sql_type = Bool)]
+    has_due: bool,
+}
+
+/// The queues of all tenants that have a due message, unless their connection is paused or its
+/// circuit breaker is open.
+pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
+    let now = db.clock(Duration::ZERO);
+    let select = |destination: &str| {
+        format!(
+            "SELECT connections.tenant_id, {destination} AS destination FROM connections \
+             WHERE connections.paused_at IS NULL \
+             AND (connections.paused_until IS NULL OR connections.paused_until <= {now}) AND ({})",
+            has_due_sql("connections.tenant_id", destination, &now)
+        )
+    };
+    // Refunds have a queue of their own on the ERP's connection.
+    let query = format!(
+        "{} UNION ALL {} AND connections.destination = '{}'",
+        select("connections.destination"),
+        select(&format!("'{}'", Destination::Refunds)),
+        Destination::Erp,
+    );
+    let rows: Vec<DueQueue> = on_db!(db, conn => diesel::sql_query(query).load(conn))?;
+    // A destination that this version does not know is left to a newer one.
+    let known = |row: DueQueue| {
+        Some(Queue { destination: Destination::from_text(&row.destination)?, tenant_id: row.tenant_id })
+    };
+    Ok(rows.into_iter().filter_map(known).collect())
+}
+
+/// Whether the queue has a due message or an expired lease. One statement, and no lock.
+pub(super) fn has_due(db: &mut Db, queue: &Queue) -> Result<bool, DbError> {
+    let query = format!("SELECT ({}) IS TRUE AS has_due", has_due_sql("$1", "$2", &db.clock(Duration::ZERO)));
+    let query = diesel::sql_query(query).bind::<Text, _>(&queue.tenant_id).bind::<Text, _>(queue.destination.as_str());
+    Ok(on_db!(db, conn => query.get_result::<HasDue>(conn))?.has_due)
+}
+
+/// The arguments are SQL expressions. `min` costs two index lookups whatever the backlog. With
+/// `EXISTS`, PostgreSQL expects an early match and scans one tenant's backlog for every other
+/// tenant.
+fn has_due_sql(tenant_id: &str, destination: &str, now: &str) -> String {
+    let is_due = |state: State| {
+        format!(
+            "(SELECT min(outbox.next_attempt_at) FROM outbox WHERE outbox.tenant_id = {tenant_id} \
+             AND outbox.destination = {destination} AND {PENDING} AND outbox.state = '{state}') <= {now}"
+        )
+    };
+    format!("{} OR {}", is_due(State::Waiting), is_due(State::Leased))
+}
+
+/// Resets times that lie more than `max_delay` ahead, which only a wrong database clock can have
+/// written. Waiting messages become due, open circuit breakers allow a probe, and leases get one
+/// more `lease`, because their relay may be alive. Returns the number of messages changed.
+pub(super) fn clamp(db: &mut Db, max_delay: Duration, lease: Duration) -> Result<usize, DbError> {
+    let now = db.now()?;
+    let limit = now + max_delay + CLOCK_MARGIN;
+    on_db!(&mut *db, conn => diesel::update(connections::table.filter(connections::paused_until.gt(limit)))
+        .set(connections::paused_until.eq(now))
+        .execute(conn))?;
+    let at = |time: db::Timestamp| time.into_sql::<Timestamp>();
+    let due_at = case_when(outbox::state.eq(State::Leased), at(now + lease)).otherwise(at(now));
+    let too_late = outbox::table.filter(sql::<Bool>(PENDING)).filter(outbox::next_attempt_at.gt(limit));
+    Ok(on_db!(db, conn => diesel::update(too_late).set(outbox::next_attempt_at.eq(due_at)).execute(conn))?)
+}

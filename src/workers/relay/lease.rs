@@ -1,0 +1,297 @@
+//! Leases due messages to a relay.
+//!
+//! A lease expires, so a dead relay holds nothing forever, and it has a fencing token, so a relay
+//! that lost it cannot record its attempt. Due messages are the start of a range of the index
+//! `outbox_by_due`, so leasing costs the same whatever the backlog.
+
+use std::collections::HashMap;
+use std::slice;
+use std::time::Duration;
+
+use diesel::dsl::{case_when, sql};
+use diesel::prelude::*;
+use diesel::sql_types::{Bool, Integer, Text};
+
+use super::circuit_breaker::{BreakerState, CircuitBreaker};
+use super::due;
+use crate::db::schema::outbox;
+use crate::db::{Db, DbError, Timestamp};
+use crate::outbox::attempt::{self, AttemptCode};
+use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
+use crate::store::connection::outcome::Outcome;
+use crate::store::connection::{self, Connection};
+use crate::{load_skip_locked, on_db};
+
+/// How long a relay waits for another one that is leasing from the same connection.
+const LOCK_WAIT: Duration = Duration::from_secs(1);
+
+/// How many candidates are read per free slot. The scan widens only while the candidates are
+/// blocked by earlier messages of their orders.
+const SCAN_FACTORS: [usize; 3] = [1, 8, 64];
+
+/// The limits of one lease transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct LeasePolicy {
+    /// The most messages of one connection that are in flight at a time, across all relays.
+    pub parallel: u32,
+    /// How long a lease lasts.
+    pub length: Duration,
+    /// Whether expired leases are taken over.
+    pub takes_over: bool,
+}
+
+/// A due message, without its payload.
+#[derive(Queryable, Selectable)]
+#[diesel(table_name = outbox)]
+struct Candidate {
+    message_id: String,
+    operation_id: String,
+    kind: Kind,
+    order_id: String,
+    state: State,
+    next_attempt_at: Timestamp,
+    attempts: i32,
+    spent: i32,
+    spent_since: Option<Timestamp>,
+    unknown_since: Option<Timestamp>,
+    resend_asked: i32,
+    elsewhere: i32,
+    trace_id: String,
+    traceparent: String,
+}
+
+/// Which due messages to read, and in which order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Selection {
+    /// Expired leases, oldest first.
+    Expired,
+    /// Waiting messages, longest due first.
+    Waiting,
+    /// Waiting messages that were never attempted, newest first.
+    NewestUntried,
+}
+
+/// Leases the due messages of a queue in one transaction, and returns them with their connection.
+/// Returns `None` if nothing may be sent now.
+pub fn lease(db: &mut Db, queue: &Queue, policy: LeasePolicy) -> Result<Option<(Connection, Vec<Leased>)>, DbError> {
+    // Relays compete for the same messages. Those that come second skip the transaction.
+    if !due::has_due(db, queue)? {
+        return Ok(None);
+    }
+    db.transaction(LOCK_WAIT, |db| {
+        let Some((connection, now)) = connection::lock(db, &queue.tenant_id, queue.destination)? else {
+            return Ok(None);
+        };
+        let leased = take(db, &connection, policy, now)?;
+        Ok((!leased.is_empty()).then_some((connection, leased)))
+    })
+}
+
+/// Leases due messages inside the caller's transaction. The caller has locked the connection's row,
+/// which makes the circuit breaker and the concurrency limit hold across relays.
+pub(super) fn take(
+    db: &mut Db,
+    connection: &Connection,
+    policy: LeasePolicy,
+    now: Timestamp,
+) -> Result<Vec<Leased>, DbError> {
+    let breaker = CircuitBreaker::of(connection, now);
+    if breaker.state == BreakerState::Open || connection.paused_at.is_some() {
+        return Ok(Vec::new());
+    }
+    let is_probe = breaker.state == BreakerState::HalfOpen;
+    let (running, expired): (Vec<_>, Vec<_>) = lease_ends(db, connection)?.into_iter().partition(|end| *end > now);
+    let mut free = (policy.parallel as usize).saturating_sub(running.len());
+    if is_probe {
+        // A lease from before the breaker became half-open is not a probe: its relay may be dead.
+        let is_probing = running.iter().any(|end| breaker.open_until.is_none_or(|at| *end >= at + policy.length));
+        free = free.min(usize::from(!is_probing));
+    }
+    let mut chosen = Vec::new();
+    if policy.takes_over && !expired.is_empty() {
+        for candidate in choose(db, connection, Selection::Expired, free, now)? {
+            chosen.push(take_over(db, connection, candidate, now)?);
+        }
+    }
+    if is_probe {
+        // The probe rule: the newest message that was never attempted, else the one due longest.
+        // Messages that have failed may be poisoned, and so may their untried neighbours.
+        chosen.extend(choose(db, connection, Selection::NewestUntried, free - chosen.len(), now)?);
+    }
+    chosen.extend(choose(db, connection, Selection::Waiting, free - chosen.len(), now)?);
+    begin_attempts(db, connection, chosen, is_probe, policy.length, now)
+}
+
+/// Extends a lease to `length` from now, unless it was taken over.
+pub(super) fn renew(db: &mut Db, leased: &Leased, length: Duration) -> Result<(), DbError> {
+    db.transaction(LOCK_WAIT, |db| {
+        let end = db.now()? + length;
+        on_db!(db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
+            .filter(outbox::lease_token.eq(&leased.token))
+            .set(outbox::next_attempt_at.eq(end))
+            .execute(conn))?;
+        Ok(())
+    })
+}
+
+/// The end times of all leases on the connection, running or expired.
+fn lease_ends(db: &mut Db, connection: &Connection) -> Result<Vec<Timestamp>, DbError> {
+    let ends = on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(&connection.tenant_id))
+        .filter(outbox::destination.eq_any(connection.destination.sharing()))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::state.eq(State::Leased))
+        .select(outbox::next_attempt_at)
+        .load(conn));
+    Ok(ends?)
+}
+
+/// Chooses up to `wanted` messages that may be sent now. Blocked messages are postponed, so that
+/// they do not hide the ones behind them.
+fn choose(
+    db: &mut Db,
+    connection: &Connection,
+    selection: Selection,
+    wanted: usize,
+    now: Timestamp,
+) -> Result<Vec<Candidate>, DbError> {
+    let mut found = Vec::new();
+    if wanted == 0 {
+        return Ok(found);
+    }
+    for factor in SCAN_FACTORS {
+        found = candidates(db, connection, selection, wanted * factor, now)?;
+        let has_seen_all = found.len() < wanted * factor;
+        let blocked = blocked(db, connection, &found)?;
+        found.retain(|candidate| !blocked.contains(&candidate.message_id));
+        if selection != Selection::Expired && !blocked.is_empty() {
+            ordering::postpone(db, &connection.tenant_id, &blocked, now)?;
+        }
+        if has_seen_all || found.len() >= wanted {
+            break;
+        }
+    }
+    found.truncate(wanted);
+    Ok(found)
+}
+
+fn candidates(
+    db: &mut Db,
+    connection: &Connection,
+    selection: Selection,
+    limit: usize,
+    now: Timestamp,
+) -> Result<Vec<Candidate>, DbError> {
+    let (state, max_attempts, order) = match selection {
+        Selection::Expired => (State::Leased, i32::MAX, "outbox.next_attempt_at"),
+        Selection::Waiting => (State::Waiting, i32::MAX, "outbox.next_attempt_at"),
+        Selection::NewestUntried => (State::Waiting, 0, "outbox.next_attempt_at DESC"),
+    };
+    let query = outbox::table
+        .filter(outbox::tenant_id.eq(&connection.tenant_id))
+        .filter(outbox::destination.eq(connection.destination))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::state.eq(state))
+        .filter(outbox::next_attempt_at.le(now))
+        .filter(outbox::attempts.le(max_attempts))
+        .filter(outbox::kind.eq_any(Kind::known()))
+        .order(sql::<Text>(order))
+        .limit(i64::try_from(limit).unwrap_or(i64::MAX));
+    // Skips a row that a command is withdrawing right now.
+    Ok(load_skip_locked!(db, query.select(Candidate::as_select()))?)
+}
+
+/// The ids of the candidates that must wait for an earlier message of their order. An order export
+/// never has to.
+fn blocked(db: &mut Db, connection: &Connection, candidates: &[Candidate]) -> Result<Vec<String>, DbError> {
+    let followers: Vec<&Candidate> = candidates.iter().filter(|candidate| !candidate.kind.is_export()).collect();
+    if followers.is_empty() {
+        return Ok(Vec::new());
+    }
+    let order_ids: Vec<&str> = followers.iter().map(|follower| follower.order_id.as_str()).collect();
+    let next = ordering::next(db, (&connection.tenant_id, connection.destination), &order_ids)?;
+    let blocked = followers.into_iter().filter(|follower| !next.contains(&follower.message_id));
+    Ok(blocked.map(|follower| follower.message_id.clone()).collect())
+}
+
+/// Records the attempt of an expired lease as unknown.
+fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timestamp) -> Result<Candidate, DbError> {
+    let (tenant_id, lease_end) = (&connection.tenant_id, lost.next_attempt_at);
+    let ending = attempt::Ending {
+        outcome: Outcome::Unknown,
+        code: Some(AttemptCode::TakenOver),
+        detail: "the relay stopped before it knew the outcome".to_owned(),
+        unmapped: None,
+    };
+    attempt::end(db, tenant_id, slice::from_ref(&lost.message_id), &ending, lease_end)?;
+    // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead,
+    // the other relay is alive and its request is still in flight.
+    let (spent, spent_since, unknown_since) = (lost.spent + 1, lost.spent_since.or(Some(lease_end)), Some(now));
+    on_db!(db, conn => diesel::update(outbox::table.find((tenant_id, &lost.message_id)))
+        .set((outbox::spent.eq(spent), outbox::spent_since.eq(spent_since), outbox::unknown_since.eq(unknown_since)))
+        .execute(conn))?;
+    Ok(Candidate { spent, spent_since, unknown_since, ..lost })
+}
+
+/// Marks the chosen messages as leased, and inserts an attempt for each.
+fn begin_attempts(
+    db: &mut Db,
+    connection: &Connection,
+    chosen: Vec<Candidate>,
+    is_probe: bool,
+    length: Duration,
+    now: Timestamp,
+) -> Result<Vec<Leased>, DbError> {
+    if chosen.is_empty() {
+        return Ok(Vec::new());
+    }
+    let tenant_id = connection.tenant_id.as_str();
+    let message_ids: Vec<String> = chosen.iter().map(|candidate| candidate.message_id.clone()).collect();
+    // The message id is appended, so one statement gives each message its own token.
+    let token = uuid::Uuid::new_v4().simple().to_string();
+    let payloads: Vec<(String, String)> = on_db!(&mut *db, conn => diesel::update(outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::message_id.eq_any(&message_ids)))
+        .set((
+            outbox::state.eq(State::Leased),
+            outbox::lease_token.eq(token.as_str().into_sql::<Text>().concat(outbox::message_id).nullable()),
+            outbox::next_attempt_at.eq(now + length),
+            outbox::attempts.eq(outbox::attempts + 1),
+            // An operator's permission to resend covers one attempt. A relay that dies may have
+            // used it.
+            outbox::resend_asked.eq(0),
+            outbox::elsewhere.eq(case_when(outbox::unknown_since.is_null(), 0.into_sql::<Integer>())
+                .otherwise(outbox::elsewhere)),
+        ))
+        .returning((outbox::message_id, outbox::payload))
+        .get_results(conn))?;
+    let mut payloads: HashMap<String, String> = payloads.into_iter().collect();
+    attempt::begin(db, tenant_id, &message_ids, now)?;
+    let leased = chosen.into_iter().map(|candidate| Leased {
+        tenant_id: tenant_id.to_owned(),
+        token: format!("{token}{}", candidate.message_id),
+        payload: payloads.remove(&candidate.message_id).expect("the row is locked"),
+        kind: candidate.kind,
+        destination: connection.destination,
+        message_id: candidate.message_id,
+        operation_id: candidate.operation_id,
+        order_id: candidate.order_id,
+        trace_id: candidate.trace_id,
+        traceparent: candidate.traceparent,
+        number: candidate.attempts + 1,
+        spent: candidate.spent,
+        // A time in the future was written by a wrong clock.
+        spent_since: candidate.spent_since.map(|since| since.min(now)),
+        unknown_since: candidate.unknown_since.map(|since| since.min(now)),
+        stalled_at: connection.stalled_at.filter(|at| *at <= now),
+        not_found_since: None,
+        restored_at: connection.restored_at,
+        resend_asked: candidate.resend_asked != 0,
+        elsewhere: candidate.elsewhere != 0 && candidate.unknown_since.is_some(),
+        leased_at: now,
+        reclaimed: candidate.state == State::Leased,
+        is_probe,
+        connection_created_at: connection.created_at,
+    });
+    leased.map(|leased| Ok(Leased { not_found_since: attempt::not_found_since(db, &leased)?, ..leased })).collect()
+}

@@ -1,0 +1,285 @@
+//! Records finished attempts.
+//!
+//! One transaction updates the messages, their attempts, orders and operations, and the circuit
+//! breaker, and then leases the next messages. So under a backlog several deliveries share one
+//! commit. If it fails, the relay repeats the transaction, never the request.
+
+use std::collections::HashSet;
+use std::slice;
+use std::time::Duration;
+
+use diesel::prelude::*;
+
+use super::circuit_breaker;
+use super::lease::{self, LeasePolicy};
+use super::policy::{DeliveryPolicy, Jitter};
+use super::report::FinishedAttempt;
+use super::retry::{self, Plan};
+use crate::db::schema::outbox;
+use crate::db::{Db, DbError, Timestamp};
+use crate::issues::{self, IssueCode};
+use crate::on_db;
+use crate::order::transition::{self, Transition};
+use crate::outbox::attempt::{self, Ending};
+use crate::outbox::{Leased, Queue, State};
+use crate::store::connection::outcome::{Failure, FailureKind, Outcome, Receipt};
+use crate::store::connection::{self, Connection};
+use crate::store::order;
+
+/// How long to wait for a command that is changing the same order.
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// A retry waits only this long for an order, so that blocked retries do not occupy the pool.
+const RETRY_LOCK_WAIT: Duration = Duration::from_millis(20);
+
+/// What else the transaction does.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Mode {
+    /// It only records.
+    Record,
+    /// It also leases the next messages.
+    RecordAndLease(LeasePolicy),
+    /// It repeats a transaction that failed, and gives up quickly on a locked order.
+    Retry,
+}
+
+/// The result of [`commit_attempts`].
+#[derive(Debug, Default)]
+pub(super) struct Committed {
+    /// The messages whose lease was lost, and for which nothing was written.
+    pub(super) lost: Vec<String>,
+    /// The newly leased messages and their connection.
+    pub(super) leased: Option<(Connection, Vec<Leased>)>,
+}
+
+/// Records the finished attempts of one queue in one transaction.
+pub(super) fn commit_attempts(
+    db: &mut Db,
+    queue: &Queue,
+    finished: &[FinishedAttempt],
+    policy: &DeliveryPolicy,
+    mode: Mode,
+) -> Result<Committed, DbError> {
+    let mut breaker_change = None;
+    let committed = db.transaction(LOCK_WAIT, |db| {
+        let locked = connection::lock(db, &queue.tenant_id, queue.destination)?;
+        if matches!(mode, Mode::Retry) {
+            db.wait_for_locks(RETRY_LOCK_WAIT)?;
+        }
+        let now = locked.as_ref().map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
+        let mut written = Vec::new();
+        for batch in batches(finished) {
+            written.extend(record(db, &queue.tenant_id, &batch, policy, now)?);
+        }
+        let (recorded, lost): (Vec<_>, Vec<_>) =
+            finished.iter().partition(|attempt| written.contains(&attempt.leased.message_id));
+        let lost = lost.into_iter().map(|attempt| attempt.leased.message_id.clone()).collect();
+        // The row is missing while an operator replaces the connection.
+        let Some((before, _)) = locked else { return Ok(Committed { lost, leased: None }) };
+        if found_lost_order(&before, &recorded, policy, now) {
+            connection::poll::rewind(db, &before, now)?;
+        }
+        let after = circuit_breaker::update(db, &before, &recorded, policy, now)?;
+        let leased = match mode {
+            Mode::RecordAndLease(leasing) => Some((after.clone(), lease::take(db, &after, leasing, now)?)),
+            Mode::Record | Mode::Retry => None,
+        };
+        breaker_change = Some((before, after));
+        Ok(Committed { lost, leased })
+    })?;
+    if let Some((before, after)) = breaker_change {
+        connection::log_breaker(&before, &after);
+    }
+    Ok(committed)
+}
+
+/// Splits attempts into batches with at most one attempt per order. A cancellation and a payment of
+/// one order may finish together, and each must see the order as the other left it.
+fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
+    let (mut batches, mut rest) = (Vec::new(), Vec::from_iter(finished));
+    while !rest.is_empty() {
+        let mut orders = HashSet::new();
+        let (batch, later) = rest.into_iter().partition(|attempt| orders.insert(&attempt.leased.order_id));
+        batches.push(batch);
+        rest = later;
+    }
+    batches
+}
+
+/// Whether the ERP already had an order that a recent restore lost here. The polls since the
+/// restore have skipped its shipments.
+fn found_lost_order(erp: &Connection, recorded: &[&FinishedAttempt], policy: &DeliveryPolicy, now: Timestamp) -> bool {
+    erp.restored_at.is_some_and(|at| now < at + policy.retention.response_ttl)
+        && recorded.iter().any(|attempt| {
+            attempt.leased.kind.is_export() && Outcome::of(&attempt.report.result) == Outcome::AlreadyThere
+        })
+}
+
+/// Records attempts of different orders. Returns the ids of the messages that were written.
+fn record(
+    db: &mut Db,
+    tenant_id: &str,
+    batch: &[&FinishedAttempt],
+    policy: &DeliveryPolicy,
+    now: Timestamp,
+) -> Result<Vec<String>, DbError> {
+    // Lock orders before messages, as every command does.
+    let order_ids: Vec<&str> = batch.iter().map(|attempt| attempt.leased.order_id.as_str()).collect();
+    let orders = order::lock_all(db, tenant_id, &order_ids)?;
+    let mut plans = Vec::new();
+    for attempt in batch {
+        attempt::prune(db, &attempt.leased)?;
+        plans.push((&attempt.leased, &attempt.report.result, retry::plan(attempt, policy, Jitter::random()?, now)));
+    }
+    let mut written = write(db, tenant_id, &plans, now)?;
+    let mut transitions = Vec::new();
+    for ((leased, result, plan), attempt) in plans.iter().zip(batch) {
+        let is_late = !written.contains(&leased.message_id);
+        if is_late {
+            let is_only_proof = attempt.report.is_only_evidence && plan.unknown_since.is_none();
+            if !(is_only_proof && write_late(db, leased, result, plan, now)?) {
+                continue;
+            }
+            written.push(leased.message_id.clone());
+        }
+        let order = orders.iter().find(|order| order.order_id == leased.order_id);
+        let order = order.ok_or_else(|| DbError::Bug(format!("a message has no order: {}", leased.order_id)))?;
+        // A retry leaves the operation as it is, unless a late result revives a dead letter.
+        if plan.state == State::Waiting && !is_late {
+            // The ERP certainly lacks the order, so a change that the shop sent meanwhile can
+            // apply.
+            if leased.kind.is_export() && plan.unknown_since.is_none() {
+                issues::recheck_if(db, tenant_id, order, IssueCode::OrderChanged)?;
+            }
+            continue;
+        }
+        transitions.push(Transition {
+            tenant_id,
+            order,
+            operation_id: &leased.operation_id,
+            message_id: &leased.message_id,
+            kind: leased.kind,
+            destination: leased.destination,
+            state: plan.state,
+            erp_reference: result.as_ref().ok().and_then(|receipt| receipt.erp_reference.as_deref()),
+            trace_id: &leased.trace_id,
+            failure: result.as_ref().err(),
+        });
+    }
+    transition::apply(db, &transitions, policy.retention, now)?;
+    Ok(written)
+}
+
+/// How an attempt changes the row of its message.
+#[derive(AsChangeset, Clone, Copy, Debug, PartialEq, Eq)]
+#[diesel(table_name = outbox, treat_none_as_null = true)]
+struct MessageChange {
+    state: State,
+    lease_token: Option<&'static str>,
+    next_attempt_at: Timestamp,
+    spent: i32,
+    spent_since: Option<Timestamp>,
+    unknown_since: Option<Timestamp>,
+    resend_asked: i32,
+    last_outcome: Outcome,
+}
+
+impl MessageChange {
+    fn new(leased: &Leased, result: &Result<Receipt, Failure>, plan: &Plan, now: Timestamp) -> MessageChange {
+        let failure = result.as_ref().err().map(Failure::kind);
+        let starts_budget = matches!(failure, Some(FailureKind::NotSent | FailureKind::Unknown));
+        // An operator's permission to resend stays valid until an attempt may have used it.
+        let had_no_effect = matches!(failure, Some(FailureKind::NotSent | FailureKind::Misconfigured));
+        MessageChange {
+            state: plan.state,
+            lease_token: None,
+            next_attempt_at: plan.next_attempt_at,
+            spent: leased.spent + i32::from(plan.counts),
+            spent_since: leased.spent_since.or(starts_budget.then_some(now)),
+            unknown_since: plan.unknown_since,
+            resend_asked: i32::from(leased.resend_asked && had_no_effect),
+            last_outcome: Outcome::of(result),
+        }
+    }
+}
+
+/// Writes results into the rows of their messages and attempts, inside the caller's transaction.
+/// Equal changes share one statement.
+///
+/// This is the fence: a row changes only if it still has the lease's token. Returns the ids of the
+/// messages that were written.
+pub fn write(
+    db: &mut Db,
+    tenant_id: &str,
+    results: &[(&Leased, &Result<Receipt, Failure>, Plan)],
+    now: Timestamp,
+) -> Result<Vec<String>, DbError> {
+    let mut groups: Vec<((MessageChange, Ending), Vec<&Leased>)> = Vec::new();
+    for (leased, result, plan) in results {
+        let changes = (MessageChange::new(leased, result, plan, now), Ending::of(result, plan.code));
+        match groups.iter_mut().find(|(other, _)| *other == changes) {
+            Some((_, leases)) => leases.push(leased),
+            None => groups.push((changes, vec![leased])),
+        }
+    }
+    let mut written = Vec::new();
+    for ((change, ending), leases) in groups {
+        let message_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
+            .filter(outbox::tenant_id.eq(tenant_id))
+            .filter(outbox::message_id.eq_any(leases.iter().map(|leased| &leased.message_id)))
+            .filter(outbox::state.eq(State::Leased))
+            .filter(outbox::lease_token.eq_any(leases.iter().map(|leased| &leased.token))))
+            .set(change)
+            .returning(outbox::message_id)
+            .get_results(conn))?;
+        attempt::end(db, tenant_id, &message_ids, &ending, now)?;
+        written.extend(message_ids);
+    }
+    Ok(written)
+}
+
+/// The one exception to the fence: writes a certain result whose lease was taken over, if an
+/// operator would otherwise have to find it out. Returns whether it did.
+///
+/// This is safe only directly after the takeover. That attempt sends nothing, but a later one may.
+fn write_late(
+    db: &mut Db,
+    leased: &Leased,
+    result: &Result<Receipt, Failure>,
+    plan: &Plan,
+    now: Timestamp,
+) -> Result<bool, DbError> {
+    // After a COMMIT with a lost response this result may be stored already. The next attempt is
+    // then an ordinary one, which does send.
+    if !attempt::is_taken_over(db, leased)? {
+        return Ok(false);
+    }
+    let updated = on_db!(&mut *db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
+        .filter(outbox::state.eq_any(State::open()))
+        .filter(outbox::attempts.eq(leased.number + 1))
+        .set(MessageChange::new(leased, result, plan, now))
+        .execute(conn))?;
+    if updated == 1 {
+        attempt::correct(db, leased, &Ending::of(result, plan.code))?;
+        let superseded = Err(Failure::Unknown("the outcome of the previous attempt has become known".to_owned()));
+        attempt::end(db, &leased.tenant_id, slice::from_ref(&leased.message_id), &Ending::of(&superseded, None), now)?;
+    }
+    Ok(updated == 1)
+}
+
+/// Releases leases whose messages were not sent. They are due again, with their budget unchanged.
+pub(super) fn release(db: &mut Db, tenant_id: &str, unsent: &[Leased]) -> Result<(), DbError> {
+    let result = Err(Failure::NotDelivered("the service stopped before it was sent".to_owned()));
+    db.transaction(LOCK_WAIT, |db| {
+        let now = db.now()?;
+        let waiting = |unknown_since| Plan {
+            state: State::Waiting,
+            next_attempt_at: now,
+            unknown_since,
+            counts: false,
+            code: None,
+        };
+        let plans: Vec<_> = unsent.iter().map(|leased| (leased, &result, waiting(leased.unknown_since))).collect();
+        write(db, tenant_id, &plans, now).map(drop)
+    })
+}

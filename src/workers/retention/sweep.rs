@@ -1,0 +1,230 @@
+//! One sweep: deletes what was due at its start, tenant by tenant, in small batches. Each batch is
+//! its own transaction and skips locked rows, leaving them to the next sweep. So a sweep can stop
+//! at any time, can run in several processes at once, and cannot deadlock.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use diesel::dsl::{self, exists};
+use diesel::prelude::*;
+
+use crate::commands::key_expiry::delete_expired;
+use crate::db::schema::{claims, operations};
+use crate::db::{Db, DbError, Timestamp};
+use crate::store::api_key;
+use crate::store::shop::retention as inbox;
+use crate::{load_skip_locked, on_db};
+
+crate::token_enum! {
+    /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
+    pub enum Step {
+        /// After the key retention: deletes the claim, its operation and the operation's messages.
+        Keys = "keys",
+        /// After the response TTL: deletes the stored response body. The key stays used.
+        Bodies = "bodies",
+        /// Deletes webhook events some time after they were processed.
+        Deliveries = "deliveries",
+    }
+}
+
+impl Step {
+    fn next(self) -> Option<Step> {
+        match self {
+            Step::Keys => Some(Step::Bodies),
+            Step::Bodies => Some(Step::Deliveries),
+            Step::Deliveries => None,
+        }
+    }
+}
+
+/// The result of one transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batch {
+    /// The tenant.
+    pub tenant_id: String,
+    /// The step.
+    pub step: Step,
+    /// How many keys, response bodies or webhook events were deleted; at most the batch size.
+    pub rows: usize,
+}
+
+/// A sweep in progress. Each call of [`Sweep::clean_batch`] advances it.
+#[derive(Debug)]
+pub struct Sweep {
+    now: Timestamp,
+    limit: usize,
+    waiting: VecDeque<(String, Step)>,
+}
+
+impl Sweep {
+    /// Reads the database time, once for the whole sweep, and finds the tenants with work due. That
+    /// costs three index lookups per tenant. `limit` is the batch size.
+    pub fn begin(db: &mut Db, limit: u32) -> Result<Sweep, DbError> {
+        let now = db.now()?;
+        let mut waiting = VecDeque::new();
+        for tenant_id in api_key::tenants(db)? {
+            if let Some(step) = first_step(db, &tenant_id, now)? {
+                waiting.push_back((tenant_id, step));
+            }
+        }
+        Ok(Sweep { now, limit: limit as usize, waiting })
+    }
+
+    /// Whether some of its work has been due for longer than `by`.
+    pub(super) fn is_overdue(&self, db: &mut Db, by: Duration) -> Result<bool, DbError> {
+        for (tenant_id, _) in &self.waiting {
+            if first_step(db, tenant_id, self.now - by)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether a command was received between `span` and twice `span` ago. If so, the clock has not
+    /// jumped by more than that since.
+    pub(super) fn clock_has_run_for(&self, db: &mut Db, span: Duration) -> Result<bool, DbError> {
+        for tenant_id in api_key::tenants(db)? {
+            let then = operations::table
+                .filter(operations::tenant_id.eq(tenant_id))
+                .filter(operations::created_at.between(self.now - 2 * span, self.now - span));
+            if on_db!(&mut *db, conn => diesel::select(exists(then)).get_result(conn))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Deletes one batch of one tenant, in a transaction. Tenants are served round-robin, so a
+    /// large backlog does not delay the others. Returns `None` when no unlocked work is left.
+    ///
+    /// # Errors
+    /// A [`DbError`] rolls back this batch only.
+    pub fn clean_batch(&mut self, db: &mut Db) -> Result<Option<Batch>, DbError> {
+        let Some((tenant_id, step)) = self.waiting.pop_front() else { return Ok(None) };
+        let rows = db.transaction(LOCK_WAIT, |db| match step {
+            Step::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
+            Step::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
+            Step::Deliveries => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
+        })?;
+        // A short batch does not end the step: a few locked rows must not postpone all the others.
+        let next = if rows > 0 { Some(step) } else { step.next() };
+        self.waiting.extend(next.map(|step| (tenant_id.clone(), step)));
+        Ok(Some(Batch { tenant_id, step, rows }))
+    }
+}
+
+/// The timeout for locks that cannot be skipped, such as a migration's or one on an old message. It
+/// is below PostgreSQL's `deadlock_timeout` (1 s), so the cleaner gives up before a request is
+/// aborted.
+const LOCK_WAIT: Duration = Duration::from_millis(200);
+
+/// A tenant's operations past the key retention. Operations that are not final never expire.
+#[dsl::auto_type]
+#[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
+fn keys_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
+    operations::table.filter(operations::tenant_id.eq(tenant_id)).filter(operations::remember_until.le(now))
+}
+
+/// A tenant's operations past the response TTL whose response body is still stored.
+#[dsl::auto_type]
+#[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
+fn bodies_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
+    operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(operations::reply_body.is_not_null())
+        .filter(operations::replay_until.le(now))
+}
+
+fn first_step(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<Option<Step>, DbError> {
+    let due: (bool, bool) = on_db!(&mut *db, conn => diesel::select((
+        exists(keys_due(tenant_id, now)),
+        exists(bodies_due(tenant_id, now)),
+    ))
+    .get_result(conn))?;
+    Ok(match due {
+        (true, _) => Some(Step::Keys),
+        (_, true) => Some(Step::Bodies),
+        (false, false) => inbox::has_expired(db, tenant_id, now)?.then_some(Step::Deliveries),
+    })
+}
+
+/// Deletes up to `limit` keys, oldest first. It locks the rows first, skipping locked ones, so a
+/// request may wait for the cleaner but never the reverse.
+///
+/// Operations and claims are not joined: the planner assumes that a key's four columns are
+/// independent, underestimates the join, and scans whole tables for each batch.
+fn forget_keys(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
+    let due = keys_due(tenant_id, now).order(operations::remember_until).limit(rows(limit)).select((
+        operations::client_id,
+        operations::command,
+        operations::idempotency_key,
+    ));
+    let due: Vec<(String, String, String)> = load_skip_locked!(&mut *db, due)?;
+    let mut by_scope: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for (client_id, command, key) in &due {
+        by_scope.entry((client_id, command)).or_default().push(key);
+    }
+    let mut forgotten = 0;
+    for ((client_id, command), keys) in by_scope {
+        let free = claims::table
+            .filter(claims::tenant_id.eq(tenant_id))
+            .filter(claims::client_id.eq(client_id))
+            .filter(claims::command.eq(command))
+            .filter(claims::idempotency_key.eq_any(&keys))
+            .select(claims::idempotency_key);
+        let free: Vec<String> = load_skip_locked!(&mut *db, free)?;
+        let free: Vec<&str> = free.iter().map(String::as_str).collect();
+        forgotten += delete_expired(db, (tenant_id, client_id, command), &free, now)?;
+    }
+    Ok(forgotten)
+}
+
+/// Deletes up to `limit` stored response bodies and their field digests, oldest first.
+fn drop_bodies(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
+    let found =
+        bodies_due(tenant_id, now).order(operations::replay_until).limit(rows(limit)).select(operations::operation_id);
+    let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
+    let nothing = None::<String>;
+    Ok(on_db!(db, conn => diesel::update(operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(operations::operation_id.eq_any(&found)))
+        .set((operations::reply_body.eq(&nothing), operations::member_digests.eq(&nothing)))
+        .execute(conn))?)
+}
+
+fn rows(limit: usize) -> i64 {
+    i64::try_from(limit).expect("a batch has at most 10,000 rows")
+}
+
+/// What a sweep would delete for one tenant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Due {
+    /// The tenant.
+    pub tenant_id: String,
+    /// Idempotency keys.
+    pub keys: i64,
+    /// Response bodies, excluding those of these keys.
+    pub bodies: i64,
+    /// Webhook events.
+    pub deliveries: i64,
+}
+
+/// Counts what is due now, for each tenant that has any. Read-only; scans every due index entry.
+pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
+    let now = db.now()?;
+    db.snapshot(|db| {
+        let mut due = Vec::new();
+        for tenant_id in api_key::tenants(db)? {
+            let keys = on_db!(&mut *db, conn => keys_due(&tenant_id, now).count().get_result(conn))?;
+            let bodies = on_db!(&mut *db, conn => bodies_due(&tenant_id, now)
+                .filter(operations::remember_until.gt(now))
+                .count()
+                .get_result(conn))?;
+            let deliveries = inbox::count_expired(db, &tenant_id, now)?;
+            if (keys, bodies, deliveries) != (0, 0, 0) {
+                due.push(Due { tenant_id, keys, bodies, deliveries });
+            }
+        }
+        Ok(due)
+    })
+}

@@ -1,0 +1,287 @@
+//! Copies stock levels from the ERP to shops. `docs/guides/stock.md` states the promise.
+//!
+//! A round reads the shop's quantities, then the shop's new orders, then what the ERP does not
+//! count yet, then the ERP. In this order, a sale that moves on in between is counted twice rather
+//! than never. [`plan`] compares the two sides, and the differences are written as deltas.
+//!
+//! A delta is not idempotent, so it is no outbox message. One process holds a shop's lease, and
+//! nothing is resent: after a lost response the next round waits for the settle window, and reads
+//! everything again.
+
+use std::time::{Duration, Instant};
+
+use connector::Failure;
+use connector::shop::ShopError;
+use connector::stock::{Figure, Figures, Progress};
+use sha2::{Digest, Sha256};
+
+use crate::config::Config;
+use crate::connectors::mapping::Source;
+use crate::connectors::{self, Gateways};
+use crate::db::{Db, DbError, Pools};
+use crate::issues::{self, Issue, IssueCode, of_shop};
+use crate::store::connection::{self, Connection, Destination};
+use crate::store::shop::stock_syncs::{self, Ending, Lease, StockSync};
+use crate::store::shop::{self, Shop, events, snapshots};
+use crate::store::stock::figures;
+use crate::workers;
+use crate::workers::inbox::{Inbox, ShopApis};
+
+pub mod plan;
+mod write;
+
+use plan::{Facts, Plan};
+
+/// How often to check for rounds that are due.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The most orders in doubt that a round reads. With more, it only lowers quantities.
+const MAX_IN_DOUBT: usize = 500;
+
+/// The figures that are stored in one transaction, which blocks reservations of their SKUs.
+const STORED_AT_ONCE: usize = 200;
+
+/// Why a round or a preview did not complete. The text is for operators.
+#[derive(Debug, thiserror::Error)]
+pub enum SyncError {
+    /// The shop's products are unknown.
+    #[error("cannot read the shop's stock: {0}")]
+    Shop(#[from] ShopError),
+    /// The ERP's figures are unknown.
+    #[error("cannot read the ERP's stock: {0}")]
+    Erp(#[from] Failure),
+    /// The shop's latest orders are unknown.
+    #[error("quantities are only lowered, because the shop's orders are not all known: {0}")]
+    NotCaughtUp(String),
+    /// A request that changes quantities failed.
+    #[error("cannot write the shop's stock: {0}")]
+    Write(ShopError),
+    /// The shop cannot be synced as it is configured.
+    #[error("'shop set' had no --url")]
+    NoApi,
+    /// An operator has paused one end of the sync.
+    #[error("the ERP or the shop is paused")]
+    Paused,
+    /// Another process has taken over, or an operator has disabled or paused the sync.
+    #[error("the round has lost its lease")]
+    LeaseLost,
+    /// The database failed.
+    #[error(transparent)]
+    Db(#[from] DbError),
+}
+
+/// Runs the rounds of all shops.
+pub struct StockSyncer {
+    pools: Pools,
+    inbox: Inbox,
+    apis: ShopApis,
+    gateways: Gateways,
+    interval: Duration,
+    /// How long after a renewal of the lease a write may still be sent.
+    lease: Duration,
+    /// How long a shop may go on executing a request whose response was lost.
+    settle: Duration,
+}
+
+impl StockSyncer {
+    /// A syncer on this database.
+    #[must_use]
+    pub fn new(config: &Config, pools: &Pools) -> StockSyncer {
+        StockSyncer {
+            pools: pools.for_background(),
+            inbox: Inbox::new(config, pools),
+            apis: ShopApis::new(config),
+            gateways: Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private),
+            interval: config.stock_interval,
+            lease: config.lease,
+            settle: config.erp_settle,
+        }
+    }
+
+    /// Runs until the future is dropped, which is safe at any point. A slow shop holds up no other.
+    pub async fn run(self) {
+        let due = async || self.pools.reads.run(stock_syncs::due).await;
+        let round = async |sync: StockSync| self.round(sync).await;
+        workers::keyed("stock sync", TICK, due, StockSync::name, round).await;
+    }
+
+    /// Runs each round that is due, once.
+    pub async fn run_once(&self) -> Result<(), DbError> {
+        for sync in self.pools.reads.run(stock_syncs::due).await? {
+            Box::pin(self.round(sync)).await?;
+        }
+        Ok(())
+    }
+
+    /// What a round would do, without writing anywhere. It does not fetch the shop's latest orders.
+    pub async fn preview(
+        &self,
+        shop: &Shop,
+        buffer: i32,
+        (shop_progress, erp_progress): (Progress<'_>, Progress<'_>),
+    ) -> Result<Plan, SyncError> {
+        let products = self.apis.open(shop)?.products(shop_progress).await?;
+        let mut facts = Facts { products, buffer, is_caught_up: true, ..Facts::default() };
+        self.read_doubts(shop, &mut facts).await?;
+        facts.available = self.read_available(&shop.tenant_id, erp_progress, false).await?;
+        Ok(plan::plan(&facts))
+    }
+
+    async fn round(&self, sync: StockSync) -> Result<(), DbError> {
+        let hold = self.lease + self.settle;
+        let claimed = self.pools.writes.run(move |db| stock_syncs::claim(db, &sync, hold)).await?;
+        let Some(lease) = claimed else { return Ok(()) };
+        // If the round is cut short, its lease runs out, and that includes the settle window.
+        let mut written = write::Written::default();
+        let result = tokio::select! {
+            result = Box::pin(self.sync(&lease, &mut written)) => result,
+            lost = self.keep(&lease) => return lost,
+        };
+        let (tenant, shop) = (lease.sync.tenant_id.as_str(), lease.sync.channel.as_str());
+        let is_complete = result.is_ok();
+        let error = result.err().filter(|error| !matches!(error, SyncError::Paused)).map(|error| error.to_string());
+        if let Some(reason) = &error {
+            log::warn!(tenant, shop, reason = reason.as_str(), changed = written.changed; "stock round failed");
+        } else if written.changed > 0 {
+            log::info!(tenant, shop, changed = written.changed; "stock synced");
+        }
+        let pause = if written.lost > 0 { self.interval.max(self.settle) } else { self.interval };
+        let ending = Ending { error, is_complete, lost_responses: written.lost, pause };
+        self.pools.writes.run(move |db| stock_syncs::release(db, &lease, &ending)).await
+    }
+
+    /// Renews the lease while a large catalogue is read. Returns when it is lost.
+    async fn keep(&self, lease: &Lease) -> Result<(), DbError> {
+        loop {
+            tokio::time::sleep(self.lease / 3).await;
+            if self.renew(lease).await?.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns until when a write may be sent, or `None` if the lease is lost.
+    async fn renew(&self, lease: &Lease) -> Result<Option<Instant>, DbError> {
+        let (deadline, lease, hold) = (Instant::now() + self.lease, lease.clone(), self.lease + self.settle);
+        let is_held = self.pools.writes.run(move |db| stock_syncs::renew(db, &lease, hold)).await?;
+        Ok(is_held.then_some(deadline))
+    }
+
+    async fn sync(&self, lease: &Lease, written: &mut write::Written) -> Result<(), SyncError> {
+        let StockSync { tenant_id, channel, buffer, .. } = lease.sync.clone();
+        if channel.is_empty() {
+            return self.read_available(&tenant_id, &|_| (), true).await.map(drop);
+        }
+        let shop = self.pools.reads.run(move |db| shop::find(db, &tenant_id, &channel)).await?;
+        let shop = shop.filter(|shop| shop.url.is_some()).ok_or(SyncError::NoApi)?;
+        if shop.paused_at.is_some() {
+            return Err(SyncError::Paused);
+        }
+        let api = self.apis.open(&shop)?;
+
+        let products = api.products(&|_| ()).await?;
+        let caught_up = Box::pin(self.inbox.catch_up(&shop, &*api)).await;
+        let mut facts = Facts { products, buffer, is_caught_up: caught_up.is_ok(), ..Facts::default() };
+        self.read_doubts(&shop, &mut facts).await?;
+        facts.available = self.read_available(&shop.tenant_id, &|_| (), true).await?;
+        let plan = plan::plan(&facts);
+
+        let unknown = plan.unknown.iter().map(|(sku, reason)| (sku.clone(), reason.text().to_owned())).collect();
+        self.report(&shop, IssueCode::StockUnknown, unknown).await?;
+        let result = Box::pin(self.write(lease, &*api, plan.changes, written)).await;
+        // After a failed request, it is not known whether the earlier rejections have ended.
+        if result.is_ok() || !written.rejected.is_empty() {
+            self.report(&shop, IssueCode::StockRejected, written.rejected.clone()).await?;
+        }
+        result?;
+        if facts.is_caught_up {
+            return Ok(());
+        }
+        Err(SyncError::NotCaughtUp(caught_up.err().unwrap_or_else(|| "too many of them are not imported".to_owned())))
+    }
+
+    /// Adds the orders in doubt. They are read before the pending ones, which they turn into.
+    async fn read_doubts(&self, shop: &Shop, facts: &mut Facts) -> Result<(), SyncError> {
+        let connector = connectors::shop(&shop.kind).ok_or(SyncError::NoApi)?;
+        let of = shop.clone();
+        let payloads = self.pools.reads.run(move |db| orders_in_doubt(db, &of, MAX_IN_DOUBT)).await?;
+        facts.is_caught_up &= payloads.len() < MAX_IN_DOUBT;
+        for (sku, qty) in payloads.iter().flat_map(|payload| connector.ordered(payload, &shop.settings)) {
+            *facts.in_doubt.entry(sku).or_default() += qty.abs();
+        }
+        Ok(())
+    }
+
+    /// The ERP's figures, less what is pending and reserved. An ERP that cannot be read has
+    /// reported its figures through the API.
+    async fn read_available(&self, tenant_id: &str, progress: Progress<'_>, store: bool) -> Result<Figures, SyncError> {
+        let tenant = tenant_id.to_owned();
+        let before = move |db: &mut Db| {
+            db.snapshot(|db| {
+                let now = db.now()?;
+                Ok((connection::find(db, &tenant, Destination::Erp)?, figures::claims(db, &tenant, now)?, now))
+            })
+        };
+        let (erp, claims, read_at) = self.pools.reads.run(before).await?;
+        let mappings = erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default();
+        let read = match erp {
+            Some(erp) if erp.paused_at.is_some() => return Err(SyncError::Paused),
+            Some(erp) => self.gateways.open(&erp)?.stock(progress).await?,
+            None => None,
+        };
+        let Some(mut available) = read else {
+            let tenant = tenant_id.to_owned();
+            return Ok(self.pools.reads.run(move |db| figures::reported(db, &tenant)).await?);
+        };
+        if store {
+            for chunk in figures::storable(&available).chunks(STORED_AT_ONCE) {
+                let (tenant, chunk) = (tenant_id.to_owned(), chunk.to_vec());
+                self.pools.writes.run(move |db| figures::record(db, &tenant, &chunk, read_at)).await?;
+            }
+        }
+        for (sku, claimed) in claims {
+            let code = mappings.get(&Source::Sku(sku.clone())).unwrap_or(&sku);
+            if let Some(Figure::Quantity(quantity)) = available.get_mut(code) {
+                *quantity -= claimed;
+            }
+        }
+        Ok(available)
+    }
+
+    /// Raises one issue for all these products, each with its reason, or ends it if there is none.
+    async fn report(&self, shop: &Shop, code: IssueCode, mut products: Vec<(String, String)>) -> Result<(), DbError> {
+        products.sort();
+        let list = products.iter().map(|(sku, reason)| format!("{sku} ({reason})")).collect::<Vec<_>>().join(", ");
+        // An operator who has closed the issue gets a new one when the list changes.
+        let subject = hex::encode(&Sha256::digest(&list)[..16]);
+        let issue =
+            Issue::new(code).subject(&subject).value(&products.len().to_string()).detail(&format!("SKUs: {list}"));
+        let (shop, issue) = (shop.clone(), (!products.is_empty()).then_some(issue));
+        self.pools.writes.run(move |db| of_shop::set(db, &shop, code, issue.as_ref())).await
+    }
+}
+
+/// Disables a sync and ends its issues. Returns `false` if it was not enabled.
+pub fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, DbError> {
+    let was_enabled = stock_syncs::disable(db, (tenant_id, channel))?;
+    if let Some(shop) = shop::find(db, tenant_id, channel)? {
+        of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;
+        of_shop::set(db, &shop, IssueCode::StockRejected, None)?;
+    }
+    Ok(was_enabled)
+}
+
+/// The payloads of the shop's orders that may have taken stock without being imported as they are:
+/// those that wait in the inbox, and those with an issue about it. If there are more than `limit`,
+/// it returns at least that many.
+fn orders_in_doubt(db: &mut Db, shop: &Shop, limit: usize) -> Result<Vec<String>, DbError> {
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    db.snapshot(|db| {
+        let mut payloads = events::pending_bodies(db, shop, limit)?;
+        for order_id in issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, limit)? {
+            let row = snapshots::find(db, &shop.order_key(&order_id))?;
+            payloads.push(row.and_then(|row| row.snapshot).unwrap_or_default());
+        }
+        Ok(payloads)
+    })
+}
