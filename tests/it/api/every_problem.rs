@@ -15,7 +15,7 @@ use order_service::problem::{Code, Storage};
 
 use crate::commands::every_command::recipes::{Call, RECIPES};
 use crate::commands::every_command::{Names, client, is_replay_of, request, take_steps, with_bad_body};
-use crate::retention::{SPENT, age_where};
+use crate::workers::retention::{SPENT, age_where};
 use declared::Operation;
 use ledger::Ledger;
 use means::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};

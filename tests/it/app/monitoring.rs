@@ -9,7 +9,7 @@ use order_service::telemetry::metrics::{Metrics, PoolConnections};
 use order_service::workers::collector;
 use serde_json::json;
 
-use crate::retention::{self, DAY, clock_plus, connect};
+use crate::workers::retention::{self, DAY, clock_plus, connect};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::Process;

@@ -18,8 +18,8 @@ use order_service::idempotency::tx::Tx;
 use order_service::idempotency::{self, RequestContext, Retention, claim};
 use order_service::json;
 
-use crate::retention::plans::{PLAN_OF, plan, statements_of};
-use crate::retention::{DAY, connect, seed};
+use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
+use crate::workers::retention::{DAY, connect, seed};
 use support::database::Dialect;
 use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 

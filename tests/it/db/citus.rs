@@ -10,7 +10,7 @@ use order_service::db::{Db, migrate};
 use order_service::workers::relay::due;
 use serde_json::{Value, json};
 
-use crate::retention::plans::statements_of;
+use crate::workers::retention::plans::statements_of;
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::orders::{Tally, smallest};

@@ -7,7 +7,7 @@ use order_service::issues;
 use order_service::store::shipment;
 use order_service::store::shop::{OrderKey, events};
 
-use crate::retention::plans::{plan, statements_of};
+use crate::workers::retention::plans::{plan, statements_of};
 use support::database::Database;
 use support::settings::config;
 use support::world::{World, on_postgres};

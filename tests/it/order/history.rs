@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::retention::seed;
+use crate::workers::retention::seed;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::orders::{smallest, with};

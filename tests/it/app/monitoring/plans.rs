@@ -2,8 +2,8 @@
 
 use order_service::workers::collector;
 
-use crate::retention::clock_plus;
-use crate::retention::plans::{PLAN_OF, plan, statements_of};
+use crate::workers::retention::clock_plus;
+use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
 use support::database::Dialect;
 use support::world::{World, on_both_databases};
 

@@ -10,7 +10,7 @@ use super::contract::{Age, Scope, TENANT_OF};
 use super::play::{CLIENTS, Ground, Play, READ, WRITE};
 use super::rules::{EXPORTS, Message, Tenant};
 use super::step::Rights;
-use crate::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
+use crate::workers::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
 use support::erp::Step as Response;
 use support::relay::connect_on as connect;
 

@@ -1,0 +1,12 @@
+//! The HTTP API: input handling, error responses and the OpenAPI spec.
+
+pub mod authorization;
+mod bad_input;
+pub mod contract;
+mod every_problem;
+mod headers;
+pub mod json_input;
+mod operations;
+mod order_of_checks;
+mod search;
+mod server_errors;

@@ -1,0 +1,17 @@
+//! The behaviour of each command, alone and under concurrent requests for the same stock or order.
+
+pub mod cancelled_at_erp;
+mod concurrency;
+pub mod every_command;
+pub mod model;
+mod orders;
+mod orders_cancel;
+mod orders_put;
+pub mod payments;
+mod refunds;
+pub mod reservations;
+mod resolution;
+mod round_trips;
+mod shipments;
+pub mod stock;
+mod without_http;

@@ -1,0 +1,10 @@
+//! ERP gateways: conformance, and the Odoo and Tryton mappings.
+
+mod connection;
+mod gateways;
+mod hidden_records;
+mod odoo;
+mod proxy_responses;
+mod sales;
+mod sandbox;
+mod tryton;

@@ -1,0 +1,128 @@
+//! The list of dead letters and rejected orders: `GET /v1/stuck`.
+
+use order_service::issues::{self, Tally, dead_letters};
+use serde_json::{Value, json};
+
+use crate::workers::relay::plans::assert_by_index;
+use crate::workers::retention::connect;
+use crate::workers::retention::plans::{PLAN_OF, statements_of};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::orders::with;
+use support::relay::{ManualRelay, create, shop_with};
+use support::world::{World, on_both_databases};
+
+/// The entries of the list, without the times.
+pub async fn list(shop: &Caller) -> Vec<Value> {
+    let mut page = shop.get("/v1/stuck").await.expect(200).json();
+    assert_eq!(page["nextCursor"], Value::Null);
+    let entries = page["stuck"].as_array_mut().expect("a page has entries");
+    for entry in &mut *entries {
+        assert!(entry["since"].take().is_string());
+        entry.as_object_mut().expect("it is an object").retain(|name, _| name != "since" && name != "links");
+    }
+    std::mem::take(entries)
+}
+
+on_both_databases! {
+    async fn list_shows_what_needs_attention_and_why(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Status(422), Step::AcceptThenCut]);
+        let (refused, of_refused) = create(&shop, "refused").await;
+        let payment = json!({"orderId": refused, "amount": "5", "currency": "EUR", "method": "card"});
+        let payment = shop.post("/v1/payments", "p", &payment).await.expect(201).json();
+        relay.drain(&world).await;
+        let numbered = with(&json!({"externalOrderNumber": "2026-17"}));
+        let unknown = shop.post("/v1/orders", "unknown", &numbered).await.expect(201).json();
+        relay.drain(&world).await;
+        create(&shop, "well").await;
+        relay.drain(&world).await;
+
+        let mut found = list(&shop).await;
+        let doubt = found.remove(0);
+        assert!(doubt["unknownSince"].is_string(), "a retry may make a second one: {doubt}");
+        assert_eq!((&doubt["reason"], &doubt["orderId"]), (&json!("unresolved"), &unknown["orderId"]));
+        assert_eq!(doubt["operationId"], unknown["operationId"]);
+        assert_eq!((&doubt["reference"], &doubt["externalOrderNumber"]), (&unknown["orderId"], &json!("2026-17")));
+        assert_eq!((&doubt["kind"], &doubt["lastOutcome"]), (&json!("order.created"), &json!("unknown")));
+        let refusal = json!({
+            "reason": "refused", "code": "order_rejected", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
+            "operationId": of_refused, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP returned 422: the ERP's own words", "unknownSince": null,
+        });
+        let held_back = json!({
+            "reason": "unresolved", "code": "order_not_exported", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
+            "operationId": payment["operationId"], "kind": "payment.received", "lastOutcome": null, "detail": "it was not sent, because the ERP does not have its order", "unknownSince": null,
+        });
+        // Both wait since the same moment.
+        assert!(found == [refusal.clone(), held_back.clone()] || found == [held_back, refusal], "{found:#?}");
+    }
+
+    async fn list_is_paged_and_requires_its_scope(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        for number in 0..5 {
+            erp.script(&[if number % 2 == 0 { Step::Status(422) } else { Step::Cut }]);
+            create(&shop, &number.to_string()).await;
+            relay.drain(&world).await;
+        }
+        let (mut found, mut query) = (Vec::new(), "limit=2".to_owned());
+        loop {
+            let page = shop.get(&format!("/v1/stuck?{query}")).await.expect(200).json();
+            let entries = page["stuck"].as_array().expect("a page has entries").iter();
+            found.extend(entries.map(|entry| entry["orderId"].as_str().expect("an id").to_owned()));
+            let Some(cursor) = page["nextCursor"].as_str() else { break };
+            query = format!("limit=2&cursor={cursor}");
+        }
+        let mut made: Vec<String> = world.rows("SELECT order_id FROM orders ORDER BY created_at DESC")
+            .iter().map(|row| row["order_id"].as_str().expect("an id").to_owned()).collect();
+        assert_eq!(found, made);
+        let oldest = made.pop().expect("there are five");
+        let mut db = connect(world.database());
+        let Tally { count, oldest: since } = issues::tally(&mut db, "acme", 100).expect("it works");
+        let last = dead_letters::list(&mut db, "acme", None, 10).expect("it works").pop().expect("there are five");
+        assert_eq!((count, since, last.order_id), (5, Some(last.since), oldest));
+        assert_eq!(issues::tally(&mut db, "other", 100).expect("it works"), Tally::default());
+        assert_eq!(issues::tally(&mut db, "acme", 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
+
+        assert_eq!(world.shop().get("/v1/stuck").await.expect(403).error(), "Forbidden");
+        let other = world.caller("other", "desk", &["operations:read"]);
+        assert_eq!(list(&other).await, Vec::<Value>::new());
+    }
+
+    async fn abandoned_entries_are_not_listed(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Cut]);
+        let (_, operation_id) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        assert_eq!(list(&shop).await.len(), 1);
+        let why = json!({"outcome": "abandoned", "reason": "ordered by telephone"});
+        shop.post(&format!("/v1/operations/{operation_id}/resolve"), "a", &why).await.expect(200);
+        assert_eq!(world.rows("SELECT status FROM orders")[0]["status"], "rejected");
+        assert_eq!(list(&shop).await, Vec::<Value>::new());
+    }
+
+    async fn list_uses_partial_indexes(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Cut, Step::Status(422)]);
+        create(&shop, "1").await;
+        create(&shop, "2").await;
+        relay.drain(&world).await;
+        if matches!(world.dialect(), support::database::Dialect::Postgres) {
+            world.database().execute(&format!("{PLAN_OF}; SET enable_seqscan = off"));
+        }
+        let sent = statements_of(world.database(), |db| {
+            issues::tally(db, "acme", 100).expect("it works");
+            assert_eq!(dead_letters::list(db, "acme", None, 10).expect("it works").len(), 2);
+        });
+        for (table, index) in [("operations", "operations_unresolved"), ("orders", "orders_refused")] {
+            let searches: Vec<&String> = sent.iter().filter(|sql| sql.contains(&format!("{table}.status"))).collect();
+            assert_eq!(searches.len(), 2, "{sent:#?}");
+            for sql in searches {
+                assert_by_index(world.database(), sql, index);
+            }
+        }
+    }
+}

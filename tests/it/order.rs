@@ -1,5 +1,0 @@
-//! Orders: body validation, search and history.
-
-mod body;
-mod history;
-mod search;

@@ -1,0 +1,107 @@
+//! An order that the ERP rejected needs attention until it is re-exported, cancelled or resolved.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::issues::list;
+use support::erp::{FakeErp, Step};
+use support::http::{Caller, Response, send};
+use support::relay::{ManualRelay, create, operation, order, shop_with};
+use support::world::{World, on_both_databases};
+
+/// An order that the ERP refused, with a payment that waits for it: the order, its operation, and
+/// that of the payment.
+async fn refused(world: &World, erp: &FakeErp, relay: &ManualRelay) -> (Caller, String, String, String) {
+    let shop = shop_with(world, erp, "lookup");
+    erp.script(&[Step::Status(422)]);
+    let (order_id, operation_id) = create(&shop, "1").await;
+    let payment = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "method": "card"});
+    let payment = shop.post("/v1/payments", "p", &payment).await.expect(201).json();
+    relay.drain(world).await;
+    assert_eq!(order(&shop, &order_id).await["status"], "rejected");
+    assert_eq!(list(&shop).await.len(), 2, "the order, and the payment behind it");
+    (shop, order_id, operation_id, payment["operationId"].as_str().expect("an id").to_owned())
+}
+
+async fn put_again(shop: &Caller, order_id: &str, tag: &str) -> Response {
+    let body = json!({
+        "customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR", "channel": "web", "externalOrderId": "1",
+    });
+    let request = shop.request(Method::PUT, &format!("/v1/orders/{order_id}"));
+    send(request.header("Idempotency-Key", format!("put-{tag}")).header("If-Match", tag).json(&body)).await
+}
+
+async fn decide(shop: &Caller, operation_id: &str, what: &str, body: Value) -> Response {
+    shop.post(&format!("/v1/operations/{operation_id}/{what}"), &format!("{what}-{operation_id}"), &body).await
+}
+
+on_both_databases! {
+    async fn put_reexports_rejected_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let (shop, order_id, refused, payment) = refused(&world, &erp, &relay).await;
+        assert_eq!(put_again(&shop, &order_id, "\"1\"").await.expect(412).error(), "PreconditionFailed");
+        let put = put_again(&shop, &order_id, "*").await.expect(200).json();
+        assert_eq!(put["status"], "accepted");
+        assert_eq!(list(&shop).await, Vec::<Value>::new());
+        relay.drain(&world).await;
+        assert_eq!((erp.orders().len(), erp.payments().len()), (1, 1));
+        for (operation_id, status) in [(put["operationId"].as_str().expect("an id"), "succeeded"), (&refused, "failed"), (&payment, "succeeded")] {
+            assert_eq!(operation(&shop, operation_id).await["status"], status);
+        }
+        // Now it is what was wanted, and nothing is sent.
+        assert_eq!(put_again(&shop, &order_id, "\"2\"").await.status, 200);
+        assert_eq!(relay.step().await, 0);
+    }
+
+    async fn retry_reexports_under_a_new_operation(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let (shop, order_id, refused, _) = refused(&world, &erp, &relay).await;
+        let before = operation(&shop, &refused).await;
+        erp.script(&[Step::Status(422)]);
+        let again = decide(&shop, &refused, "retry", json!({})).await.expect(200).json();
+        assert_eq!((&again["status"], &again["targetOperationId"]), (&json!("processing"), &json!(refused)));
+        let again = again["operationId"].as_str().expect("an id").to_owned();
+        assert_eq!(operation(&shop, &again).await["status"], "processing");
+        relay.drain(&world).await;
+        // The ERP refuses it once more: that is a new matter to decide, and the old one is decided.
+        let stuck = list(&shop).await;
+        assert!(stuck.iter().any(|stuck| stuck["reason"] == "refused" && stuck["operationId"] == again.as_str()), "{stuck:#?}");
+        let late = shop.post(&format!("/v1/operations/{refused}/retry"), "late", &json!({})).await.expect(409);
+        assert_eq!(late.error(), "OperationNotUnresolved");
+        decide(&shop, &again, "retry", json!({})).await.expect(200);
+        relay.drain(&world).await;
+        assert_eq!((order(&shop, &order_id).await["status"].clone(), erp.orders().len(), erp.payments().len()), (json!("confirmed"), 1, 1));
+        assert_eq!(list(&shop).await, Vec::<Value>::new());
+        let after = operation(&shop, &refused).await;
+        assert_eq!((&after["error"], &after["completedAt"]), (&before["error"], &before["completedAt"]), "a final state never changes");
+        assert_eq!(world.count("interventions"), 2);
+    }
+
+    async fn cancel_closes_rejected_order_and_held_back_messages(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let (shop, order_id, _, payment) = refused(&world, &erp, &relay).await;
+        let cancelled = shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200).json();
+        assert_eq!(cancelled["status"], "cancelled");
+        assert_eq!(operation(&shop, &payment).await["error"], "OrderWithdrawn");
+        assert_eq!((list(&shop).await, relay.step().await, erp.requests("POST").len()), (Vec::<Value>::new(), 0, 1));
+    }
+
+    async fn operator_abandons_or_confirms_rejected_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let (shop, order_id, refused, _) = refused(&world, &erp, &relay).await;
+        decide(&shop, &refused, "resolve", json!({"outcome": "delivered", "erpReference": "SO-9"})).await.expect(200);
+        let sold = order(&shop, &order_id).await;
+        assert_eq!((&sold["status"], &sold["erpReference"]), (&json!("confirmed"), &json!("SO-9")));
+        relay.drain(&world).await;
+        assert_eq!((list(&shop).await, erp.payments().len()), (Vec::<Value>::new(), 1));
+
+        erp.script(&[Step::Status(422)]);
+        let (other, operation_id) = create(&shop, "2").await;
+        relay.drain(&world).await;
+        decide(&shop, &operation_id, "resolve", json!({"outcome": "abandoned", "reason": "a test"})).await.expect(200);
+        assert_eq!((order(&shop, &other).await["status"].clone(), list(&shop).await), (json!("rejected"), Vec::<Value>::new()));
+        assert_eq!(operation(&shop, &operation_id).await["error"], "RefusedByErp");
+        let late = shop.post(&format!("/v1/orders/{other}/cancel"), "c", &json!({})).await.expect(409);
+        assert_eq!(late.error(), "OrderNotCancellable");
+    }
+}

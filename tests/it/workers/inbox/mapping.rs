@@ -1,0 +1,120 @@
+//! How the fields of a shop's order are mapped, and what the shop's settings change.
+
+use serde_json::{Value, json};
+
+use super::{codes, orders, text};
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{World, on_both_databases};
+
+/// The only order, as a client reads it, without what the service adds.
+async fn only_order(world: &World) -> Value {
+    work(world, &inbox(world, &[])).await;
+    assert_eq!(codes(world), Vec::<String>::new());
+    let order_id = world.rows("SELECT order_id FROM orders")[0]["order_id"].as_str().expect("an id is text").to_owned();
+    let mut order = world.shop().get(&format!("/v1/orders/{order_id}")).await.expect(200).json();
+    let ours = [
+        "orderId",
+        "operationId",
+        "createdAt",
+        "updatedAt",
+        "links",
+        "status",
+        "erpReference",
+        "paidAmount",
+        "refundedAmount",
+        "fulfilment",
+        "shipments",
+    ];
+    order.as_object_mut().expect("an order is an object").retain(|name, _| !ours.contains(&name.as_str()));
+    order
+}
+
+on_both_databases! {
+    async fn a_marketplace_sub_order_is_not_imported_and_its_refund_is_an_issue(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let parent = Capture::read("01b").json();
+        let child = |id: u32, created_via: &str| {
+            let mut child = parent.clone();
+            (child["id"], child["parent_id"], child["created_via"]) = (json!(id), parent["id"].clone(), json!(created_via));
+            child["date_paid_gmt"] = parent["date_modified_gmt"].clone();
+            child
+        };
+        let mut vendors = child(901, "dokan");
+        for order in [&parent, &vendors, &child(902, "upsell")] {
+            shop.send_order(order).await;
+        }
+        work(&world, &inbox(&world, &[])).await;
+        let imported = || ["901", "902"].map(|id| world.count(&format!("orders WHERE external_order_id = '{id}'")));
+        assert_eq!((world.count("orders"), imported(), codes(&world).len()), (2, [0, 1], 0));
+
+        vendors["refunds"] = json!([{"id": 903, "total": "-1.00"}]);
+        shop.send_order(&vendors).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((imported(), codes(&world)), ([0, 1], vec!["order_unreadable".to_owned()]));
+    }
+
+    async fn a_purchase_is_imported_with_all_its_fields(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        shop.send("01b").await;
+        let expected: Value = serde_json::from_str(include_str!("../../../payloads/woocommerce/01b.order.json")).expect("JSON");
+        assert_eq!(only_order(&world).await, expected);
+    }
+
+    async fn tax_rounded_once_is_kept(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        shop.send("08").await;
+        assert_eq!(only_order(&world).await["totals"]["gross"], "48.46");
+    }
+
+    async fn thousands_of_taxes_map_to_their_rates(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let mut order = Capture::read("01b").json();
+        let rates = order["tax_lines"].as_array_mut().expect("the order has taxes");
+        rates.extend((10_000..25_000).map(|rate| json!({"rate_id": rate, "rate_percent": rate % 100})));
+        let fee = |number: u32| {
+            let taxes = (0..50).map(|tax| json!({"id": 24_999 - number * 50 - tax, "total": "0"}));
+            json!({"id": 90_000 + number, "name": "Fee", "total": "0", "taxes": taxes.collect::<Vec<_>>()})
+        };
+        order["fee_lines"] = (0..300).map(fee).collect();
+        shop.send_order(&order).await;
+        let taken = only_order(&world).await;
+        let fees = taken["items"].as_array().expect("lines").iter().filter(|line| line["kind"] == "fee");
+        let rates = fees.flat_map(|fee| fee["taxes"].as_array().expect("taxes")).map(|tax| tax["rate"].clone());
+        let expected = (10_000..25_000).rev().map(|rate| json!((rate % 100).to_string()));
+        assert!(rates.eq(expected), "each tax has the rate that it names");
+    }
+
+    async fn shop_settings_control_the_mapping(world: World) {
+        let settings = r##"{"bought":["packed"],"since":"2026-12-17","registrationNumber":["firma"],
+            "skus":{"HRNCEK-01":"MUG-1","#13":"STICKER"}}"##;
+        let shop = Woo::connect(&world, &["--settings", settings]).await;
+        let mut order = Capture::read("05a").json();
+        order["status"] = json!("packed");
+        order["line_items"][0]["quantity"] = json!(0.5);
+        order["meta_data"] = json!([
+            {"id": 1, "key": "firma", "value": "00123456"},
+            {"id": 2, "key": "_wc_billing/a-plugin/vat-number", "value": "SK2099999999"},
+            {"id": 3, "key": "_billing_dic", "value": "2099999999"},
+        ]);
+        shop.send_order(&order).await;
+        let taken = only_order(&world).await;
+        let firm = json!({
+            "name": "Neexistujúca Kaviareň, s. r. o.", "registrationNumber": "00123456", "taxNumber": "2099999999",
+            "vatNumber": "SK2099999999",
+        });
+        assert_eq!(taken["customer"]["business"], firm);
+        let skus: Vec<&Value> = taken["items"].as_array().expect("lines").iter().map(|line| &line["sku"]).collect();
+        assert_eq!(skus, [&json!("MUG-1"), &json!("KAVA-ETIOPIA-250"), &json!("STICKER"), &Value::Null]);
+        assert_eq!(taken["items"][0]["qty"], "0.5");
+
+        // An order from before, and one whose status nobody has named.
+        order["id"] = json!(99);
+        order["date_created_gmt"] = json!("2026-12-16T23:59:59");
+        shop.send_order(&order).await;
+        shop.send("01b").await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!(orders(&world).len(), 1);
+        assert_eq!(codes(&world).len(), 1);
+        assert!(text(&world).contains("custom status 'processing'"), "{:?}", codes(&world));
+    }
+}

@@ -1,0 +1,179 @@
+//! The inbox on the databases that version 0.1 wrote. `db/upgrade/README.md` lists their orders.
+
+use std::collections::BTreeMap;
+
+use order_service::db::LOCK_WAIT;
+use order_service::store::shop::{self, retention};
+use order_service::workers::inbox::save_shop;
+use serde_json::{Value, json};
+
+use super::poll::{Api, KEY};
+use crate::db::upgrade::upgraded;
+use crate::workers::retention::connect;
+use support::database::{Database, Dialect};
+use support::http::{Caller, send};
+use support::process::Process;
+use support::scripted::Scripted;
+use support::woocommerce::{Capture, SECRET, inbox_on};
+
+const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
+
+/// The open issues after the migration, by the shop's id of the order.
+const OPEN: [(&str, &str); 15] = [
+    ("", "event_unreadable"),
+    ("102", "unknown_status"),
+    ("104", "payment_awaiting_order"),
+    ("105", "order_id_reused"),
+    ("106", "order_deleted"),
+    ("107", "cancel_rejected"),
+    ("108", "order_changed"),
+    ("108", "payment_mismatch"),
+    ("109", "order_reopened"),
+    ("110", "order_changed"),
+    ("202", "refund_awaiting_details"),
+    ("203", "payment_awaiting_refund"),
+    ("203", "refund_awaiting_details"),
+    ("30", "order_changed"),
+    ("301", "shop_key_revoked"),
+];
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn assert_issues_unchanged(database: &Database) {
+    let rows = database.rows("SELECT external_order_id, code FROM issues WHERE state = 'open'");
+    let mut open: Vec<_> = rows.iter().map(|row| (text(&row["external_order_id"]), text(&row["code"]))).collect();
+    open.sort_unstable();
+    assert_eq!(open, OPEN, "{:?}", database.dialect());
+}
+
+fn effects(database: &Database) -> Vec<Vec<Value>> {
+    let queries = [
+        "SELECT order_id, status, version FROM orders",
+        "SELECT payment_id FROM payments",
+        "SELECT refund_id FROM refunds",
+        "SELECT message_id, state FROM outbox",
+    ];
+    queries.map(|query| database.rows(&format!("{query} ORDER BY 1"))).into()
+}
+
+/// The recorded webhooks: path, topic and order.
+fn webhooks(recording: &Value) -> Vec<(&str, &str, Value)> {
+    let webhook = |recorded: &Value| {
+        let mut order =
+            if recorded["capture"].is_null() { json!({}) } else { Capture::read(text(&recorded["capture"])).json() };
+        order.as_object_mut().expect("an object").extend(recorded["changes"].as_object().expect("an object").clone());
+        order
+    };
+    let recorded = recording["webhooks"].as_array().expect("a list").iter();
+    recorded.map(|recorded| (text(&recorded["path"]), text(&recorded["topic"]), webhook(recorded))).collect()
+}
+
+async fn resend(service: &Process, (path, topic, order): &(&str, &str, Value)) {
+    send(Capture::signed(topic, order).request(&Caller::new(service.address(), None), path)).await.expect(200);
+}
+
+#[tokio::test]
+async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
+    for dialect in DIALECTS {
+        let (database, recording) = upgraded(dialect);
+        assert_issues_unchanged(&database);
+        let service = Process::serve(database.url(), &[("ORDERS_RELAY", "off")]);
+        let operator = Caller::new(service.address(), Some(text(&recording["apiKeys"]["acme"]).to_owned()));
+        let page = operator.get("/v1/stuck?limit=100").await.expect(200).json();
+        let by_order = |page: &Value| -> BTreeMap<String, Value> {
+            let entries = page["deliveries"].as_array().expect("a list").iter();
+            entries.map(|entry| (text(&entry["externalOrderId"]).to_owned(), entry.clone())).collect()
+        };
+        let (mut after, mut before) = (by_order(&page), by_order(&recording["stuck"]["acme"]));
+        for (order, entry) in &mut after {
+            let code = entry.as_object_mut().expect("an object").remove("code").expect("each entry has a code");
+            assert!(OPEN.contains(&(order.as_str(), text(&code))), "{order}: {code}");
+        }
+        // This order's one row has become two issues, and the second represents it.
+        let split = &mut before.get_mut("108").expect("the fixture has it")["deliveryId"];
+        *split = format!("{}_payment", text(split)).into();
+        // This order has two issues, and the one about its refund is now shown last.
+        for entries in [&mut after, &mut before] {
+            let detail = &mut entries.get_mut("203").expect("the fixture has it")["detail"];
+            let mut sentences: Vec<&str> = text(detail).split('.').map(str::trim).collect();
+            sentences.sort_unstable();
+            *detail = json!(sentences);
+        }
+        assert_eq!(after, before, "{dialect:?}");
+    }
+}
+
+#[tokio::test]
+async fn webhooks_that_are_sent_again_have_no_effect() {
+    for dialect in DIALECTS {
+        let (database, recording) = upgraded(dialect);
+        let service = Process::serve(database.url(), &[SECRET, ("ORDERS_RELAY", "off")]);
+        let inbox = inbox_on(&database, &[]);
+        let imported = database.count("orders");
+        inbox.process_once().await.expect("the database works");
+        assert_eq!(database.count("orders"), imported + 1, "the pending webhook is processed");
+
+        let before = effects(&database);
+        let webhooks = webhooks(&recording);
+        // The last webhook of each order first: it is applied, where the earlier ones are stale.
+        for webhook in webhooks.iter().rev().chain(&webhooks) {
+            resend(&service, webhook).await;
+            inbox.process_once().await.expect("the database works");
+        }
+        assert_eq!(effects(&database), before, "{dialect:?}");
+        // The API of one shop is down, so its stale webhooks are reported.
+        database.execute("DELETE FROM issues WHERE code = 'stale_snapshot' AND channel = 'woocommerce/cz'");
+        assert_issues_unchanged(&database);
+    }
+}
+
+#[tokio::test]
+async fn a_refund_that_an_operator_closed_is_never_sent() {
+    for dialect in DIALECTS {
+        let (database, recording) = upgraded(dialect);
+        let (api, webhooks) = (Scripted::<Api>::start(), webhooks(&recording));
+        let is_refunded = |(.., order): &&(&str, &str, Value)| {
+            (201..=203).contains(&order["id"].as_u64().unwrap_or_default()) && order["refunds"][0].is_object()
+        };
+        let refunded: Vec<_> = webhooks.iter().filter(is_refunded).collect();
+        api.with(|api| {
+            api.orders = refunded.iter().map(|(.., order)| order.clone()).collect();
+            api.refunds = api.orders.iter().map(|order| order["refunds"][0].clone()).collect();
+        });
+        database.execute(&format!("UPDATE shops SET url = 'http://{}' WHERE url IS NOT NULL", api.address()));
+        // The decision outlives everything that expires.
+        let (mut db, never) = (connect(&database), "2999-01-01T00:00:00".parse().expect("a date"));
+        while db.transaction(LOCK_WAIT, |db| retention::purge(db, "acme", never, 100)).expect("the database works") > 0
+        {
+        }
+
+        let service = Process::serve(database.url(), &[SECRET, ("ORDERS_RELAY", "off")]);
+        for webhook in refunded {
+            resend(&service, webhook).await;
+        }
+        inbox_on(&database, &[SECRET, KEY]).process_once().await.expect("the database works");
+        let orders = database.rows(
+            "SELECT external_order_id, paid_amount, refunded_amount FROM orders WHERE channel = 'woocommerce/cz' ORDER BY 1",
+        );
+        let amounts = |row: &Value| json!([row["external_order_id"], row["paid_amount"], row["refunded_amount"]]);
+        let expected = json!([["201", "12.5", "0"], ["202", "12.5", "5"], ["203", "7.5", "5"]]);
+        assert_eq!(orders.iter().map(amounts).collect::<Value>(), expected, "{dialect:?}");
+        assert_eq!(database.count("issues WHERE channel = 'woocommerce/cz' AND state = 'open'"), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
+    for dialect in DIALECTS {
+        let (database, _) = upgraded(dialect);
+        let mut db = connect(&database);
+        let revoked = shop::find(&mut db, "acme", "woocommerce/hu").expect("the database works").expect("it exists");
+        save_shop(&mut db, revoked).expect("it gets a new key");
+        inbox_on(&database, &[]).process_once().await.expect("the database works");
+        let counts =
+            ["orders", "issues"].map(|table| database.count(&format!("{table} WHERE external_order_id = '301'")));
+        assert_eq!(counts, [1, 0], "{dialect:?}");
+    }
+}
