@@ -19,12 +19,12 @@ use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::page::{self, Query, query_parameters};
 use super::http::reader::{Reader, json_response, to_json};
 use super::state::AppState;
-use crate::commands::resolve_issue::ResolveDelivery;
+use crate::commands::resolve_issue::ResolveIssue;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::idempotency::response::operation_path;
-use crate::issues::dead_letters::{Reason, Stuck};
-use crate::issues::{self, ShopEntry};
+use crate::issues::dead_letters::{DeadLetter, Reason};
+use crate::issues::{self, ShopIssues};
 use crate::on_db;
 use crate::problem::Links;
 use crate::store::connection::outcome::Outcome;
@@ -47,10 +47,10 @@ use crate::store::order::{self, order_path};
     operation_id = "stuckList",
     tag = "operations",
     params(Paging),
-    responses((status = 200, description = "A page of issues.", body = Page, example = page_example), ListStuckErrors),
+    responses((status = 200, description = "A page of issues.", body = Page, example = page_example), ListIssuesErrors),
     security(("apiKey" = ["operations:read"])),
 )]
-pub async fn list_stuck(reader: Reader) -> Result<HttpResponse, ApiError> {
+pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("operations:read")?;
     let query = Query::parse(&reader.request, Paging::ALL).validate()?;
     let page = reader.query(move |db, tenant_id| Ok(to_json(&db.snapshot(|db| read_page(db, tenant_id, &query))?)));
@@ -72,7 +72,7 @@ pub async fn list_stuck(reader: Reader) -> Result<HttpResponse, ApiError> {
     tag = "deliveries",
     params(("deliveryId" = String, Path, description = "The `deliveryId` from `GET /v1/stuck`."), IdempotencyHeaders),
     request_body(
-        content = ResolveDelivery,
+        content = ResolveIssue,
         examples(
             ("1-done" = (
                 summary = "Done",
@@ -89,24 +89,24 @@ pub async fn list_stuck(reader: Reader) -> Result<HttpResponse, ApiError> {
             body = DeliveriesResolveDone,
             example = json!(command_result("done", "deliveryId", EXAMPLE_ID, "/v1/stuck")),
         ),
-        ResolveDeliveryErrors,
+        ResolveIssueErrors,
     ),
     security(("apiKey" = ["operations:manage"])),
 )]
-pub async fn resolve_delivery(
+pub async fn resolve_issue(
     app: Data<AppState>,
-    request: Idempotent<ResolveDelivery>,
+    request: Idempotent<ResolveIssue>,
 ) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
 
 command_schemas! {
-    ResolveDelivery => DeliveriesResolveDone("deliveryId");
+    ResolveIssue => DeliveriesResolveDone("deliveryId");
 }
 
 error_responses! {
-    ListStuckErrors = Read + [Forbidden, InvalidParameter];
-    ResolveDeliveryErrors = Command + [DeliveryNotStuck];
+    ListIssuesErrors = Read + [Forbidden, InvalidParameter];
+    ResolveIssueErrors = Command + [DeliveryNotStuck];
 }
 
 query_parameters! {
@@ -216,7 +216,7 @@ fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbErro
     let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
     let names = names(db, tenant_id, &ids[..fit])?;
     let limit = i64::try_from(fit).ok().filter(|_| fit < ids.len()).unwrap_or(query.limit());
-    let cursor_of = |entry: &issues::Entry| {
+    let cursor_of = |entry: &issues::OpenIssue| {
         let (created_at, id) = entry.position();
         Cursor { created_at, id: id.to_owned() }
     };
@@ -226,7 +226,7 @@ fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbErro
     Ok(Page { stuck, next_cursor, deliveries: shop_entries.into_iter().map(view_shop_event).collect() })
 }
 
-fn view_shop_event(entry: ShopEntry) -> ShopEventView {
+fn view_shop_event(entry: ShopIssues) -> ShopEventView {
     ShopEventView {
         since: db::rfc3339(entry.since),
         code: entry.code().as_str(),
@@ -259,23 +259,23 @@ fn names(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, N
     named.collect()
 }
 
-fn view(names: &HashMap<String, Names>, stuck: Stuck) -> View {
-    let (reference, external_order_number) = names.get(&stuck.order_id).cloned().unwrap_or_default();
+fn view(names: &HashMap<String, Names>, dead_letter: DeadLetter) -> View {
+    let (reference, external_order_number) = names.get(&dead_letter.order_id).cloned().unwrap_or_default();
     let links = Links::default()
-        .with("operation", operation_path(&stuck.operation_id))
-        .with("order", order_path(&stuck.order_id));
+        .with("operation", operation_path(&dead_letter.operation_id))
+        .with("order", order_path(&dead_letter.order_id));
     View {
-        since: db::rfc3339(stuck.since),
-        reason: stuck.reason.as_str(),
-        code: stuck.code().as_str(),
-        order_id: stuck.order_id,
+        since: db::rfc3339(dead_letter.since),
+        reason: dead_letter.reason.as_str(),
+        code: dead_letter.code().as_str(),
+        order_id: dead_letter.order_id,
         reference,
         external_order_number,
-        operation_id: stuck.operation_id,
-        kind: stuck.kind.as_str(),
-        last_outcome: stuck.last_outcome.map(Outcome::as_str),
-        detail: stuck.detail,
-        unknown_since: stuck.unknown_since.map(db::rfc3339),
+        operation_id: dead_letter.operation_id,
+        kind: dead_letter.kind.as_str(),
+        last_outcome: dead_letter.last_outcome.map(Outcome::as_str),
+        detail: dead_letter.detail,
+        unknown_since: dead_letter.unknown_since.map(db::rfc3339),
         links,
     }
 }

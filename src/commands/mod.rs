@@ -61,7 +61,7 @@ pub const SPECS: &[Spec] = &[
     send_message::SendMessage::SPEC,
     retry_operation::RetryOperation::SPEC,
     resolve_operation::ResolveOperation::SPEC,
-    resolve_issue::ResolveDelivery::SPEC,
+    resolve_issue::ResolveIssue::SPEC,
 ];
 
 /// A request that changes state, executed at most once per idempotency key.

@@ -16,8 +16,8 @@ pub const DELIVERY_ID: &str = "deliveryId";
 
 /// The webhook event to resolve, and the operator's decision.
 #[derive(Clone, Debug)]
-pub struct ResolveDelivery {
-    delivery_id: String,
+pub struct ResolveIssue {
+    issue_id: String,
     resolution: DeliveryResolution,
 }
 
@@ -51,7 +51,7 @@ fn require_reason_for_done(body: &Json, violations: &mut Violations) {
     }
 }
 
-impl Command for ResolveDelivery {
+impl Command for ResolveIssue {
     const SPEC: Spec = Spec {
         name: "deliveries.resolve",
         method: Method::Post,
@@ -61,8 +61,8 @@ impl Command for ResolveDelivery {
         body_may_be_empty: false,
     };
 
-    fn parse(intent: &Intent) -> Result<ResolveDelivery, Problem> {
-        Ok(ResolveDelivery { delivery_id: intent.parameter(DELIVERY_ID).to_owned(), resolution: intent.parse()? })
+    fn parse(intent: &Intent) -> Result<ResolveIssue, Problem> {
+        Ok(ResolveIssue { issue_id: intent.parameter(DELIVERY_ID).to_owned(), resolution: intent.parse()? })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
@@ -72,15 +72,14 @@ impl Command for ResolveDelivery {
             DeliveryAction::Take => (Resolution::Import, "waiting", "take"),
             DeliveryAction::Done => (Resolution::Close, "done", "done"),
         };
-        if !issues::resolve(tx.db, &request.tenant_id, &self.delivery_id, resolution, request.retention.key_retention)?
-        {
+        if !issues::resolve(tx.db, &request.tenant_id, &self.issue_id, resolution, request.retention.key_retention)? {
             let detail = "There is no open shop issue with this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
         let entry = Entry {
             tenant_id: &request.tenant_id,
             decision_id: &request.operation_id,
-            target: &self.delivery_id,
+            target: &self.issue_id,
             who: &request.client_id,
             decision,
             erp_reference: None,
@@ -94,7 +93,7 @@ impl Command for ResolveDelivery {
             state,
             id_field: DELIVERY_ID,
             path: "/v1/stuck".to_owned(),
-            id: self.delivery_id,
+            id: self.issue_id,
             order_id: None,
             has_message: false,
         })

@@ -62,7 +62,7 @@ impl Command for WithdrawRefund {
             return reject(Code::OrderClosed, "This kind of ERP cannot withdraw a refund.");
         }
         // An operator could retry the refund after its withdrawal has passed it.
-        if lifecycle::has_stuck_refund(tx.db, tenant_id, &order)? {
+        if lifecycle::has_dead_letter_refund(tx.db, tenant_id, &order)? {
             return reject(Code::OrderClosed, "A refund of this order has not reached the ERP.");
         }
 

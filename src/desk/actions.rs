@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use model::order::id::ORDER_ID;
 
-use super::issues::dead_letter_view::{self, Case};
+use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::retry_safety::RetrySafety;
 use super::request::DeskContext;
 use super::{command, queries};
@@ -22,8 +22,8 @@ pub async fn retry(context: DeskContext) -> Result<HttpResponse, Problem> {
         return Err(Problem::new(Code::MalformedRequest, "The form does not say which attempt it is about."));
     }
     // The command rejects a form that is about an earlier attempt.
-    let case = find_case(&context).await?.filter(|case| case.seen_at() == since);
-    match case.map(|case| case.safety) {
+    let issue = find_dead_letter(&context).await?.filter(|issue| issue.seen_at() == since);
+    match issue.map(|issue| issue.safety) {
         Some(safety) if safety.needs_confirmation() => require_confirmation(&context)?,
         Some(RetrySafety::OrderFirst) => return Err(Problem::new(Code::OrderClosed, RetrySafety::OrderFirst.text())),
         _ => {}
@@ -33,13 +33,13 @@ pub async fn retry(context: DeskContext) -> Result<HttpResponse, Problem> {
 }
 
 /// The open issue of the operation in the path.
-async fn find_case(context: &DeskContext) -> Result<Option<Case>, Problem> {
+async fn find_dead_letter(context: &DeskContext) -> Result<Option<DeadLetterView>, Problem> {
     let (operation_id, gateways) = (context.parameter().to_owned(), context.gateways());
     let found = context.read(move |db, tenant_id| {
         let Some(order_id) = queries::order_of_operation(db, tenant_id, &operation_id)? else { return Ok(None) };
-        let mut stuck = dead_letters::of_order(db, tenant_id, &order_id)?;
-        stuck.retain(|stuck| stuck.operation_id == operation_id);
-        Ok(dead_letter_view::read(db, tenant_id, stuck, &gateways)?.pop())
+        let mut found = dead_letters::of_order(db, tenant_id, &order_id)?;
+        found.retain(|dead_letter| dead_letter.operation_id == operation_id);
+        Ok(dead_letter_view::read(db, tenant_id, found, &gateways)?.pop())
     });
     found.await
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::request::DeskContext;
 use crate::commands::resolution::OPERATION_ID;
-use crate::commands::resolve_issue::{DELIVERY_ID, ResolveDelivery};
+use crate::commands::resolve_issue::{DELIVERY_ID, ResolveIssue};
 use crate::commands::resolve_operation::ResolveOperation;
 use crate::commands::retry_operation::RetryOperation;
 use crate::commands::{Command, CommandRequest};
@@ -76,7 +76,7 @@ pub async fn resolve_shop_issue(
     outcome: &str,
 ) -> Result<(), Problem> {
     let body = object(&[("outcome", outcome), ("reason", context.field("reason"))]);
-    submit::<ResolveDelivery>(context, key, request(Some((DELIVERY_ID, issue_id)), body)).await
+    submit::<ResolveIssue>(context, key, request(Some((DELIVERY_ID, issue_id)), body)).await
 }
 
 /// The key of one of a form's several commands.

@@ -9,7 +9,7 @@ use super::request::{DeskContext, ok, render};
 use crate::connectors::Gateways;
 use crate::connectors::mapping::Source;
 use crate::db::{Db, DbError};
-use crate::issues::{self, Entry};
+use crate::issues::{self, OpenIssue};
 use crate::problem::Problem;
 use crate::store::order::excerpt;
 
@@ -18,21 +18,21 @@ pub(super) mod dead_letter_view;
 pub(super) mod retry_safety;
 pub(super) mod shop_view;
 
-use dead_letter_view::Case;
-use shop_view::ShopCase;
+use dead_letter_view::DeadLetterView;
+use shop_view::ShopIssuesView;
 
 /// The maximum number of issues on the page.
 const LIMIT: i64 = 500;
 
-/// A group shows this many of its cases, and the rest on request.
+/// A group shows this many of its issues, and the rest on request.
 const SHOWN: usize = 10;
 
 #[derive(Template)]
 #[template(path = "issues/list.html")]
 struct Page {
     layout: Layout,
-    groups: Vec<Vec<Case>>,
-    shop_groups: Vec<Vec<ShopCase>>,
+    groups: Vec<Vec<DeadLetterView>>,
+    shop_groups: Vec<Vec<ShopIssuesView>>,
     /// How many issues are on the page.
     listed: i64,
 }
@@ -41,19 +41,23 @@ struct Page {
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let gateways = context.gateways();
     let page = context.build_page(move |db, tenant_id, layout| {
-        let (cases, shop_cases) = newest(db, tenant_id, &gateways)?;
+        let (dead_letters, shop_issues) = newest(db, tenant_id, &gateways)?;
         Ok(render(&Page {
             layout,
-            listed: i64::try_from(cases.len() + shop_cases.len()).unwrap_or(LIMIT),
-            groups: grouped(cases, |one, other| one.cause == other.cause),
-            shop_groups: grouped(shop_cases, |one, other| one.topic() == other.topic()),
+            listed: i64::try_from(dead_letters.len() + shop_issues.len()).unwrap_or(LIMIT),
+            groups: grouped(dead_letters, |one, other| one.cause == other.cause),
+            shop_groups: grouped(shop_issues, |one, other| one.topic() == other.topic()),
         }))
     });
     page.await.map(ok)
 }
 
 /// The issues that fit on the page, newest first.
-pub fn newest(db: &mut Db, tenant_id: &str, gateways: &Gateways) -> Result<(Vec<Case>, Vec<ShopCase>), DbError> {
+pub fn newest(
+    db: &mut Db,
+    tenant_id: &str,
+    gateways: &Gateways,
+) -> Result<(Vec<DeadLetterView>, Vec<ShopIssuesView>), DbError> {
     let mut entries = issues::list(db, tenant_id, None, LIMIT)?;
     let ids: Vec<&str> = entries.iter().map(order_id).collect();
     let fitting = excerpt::fitting(db, tenant_id, &ids)?;
@@ -62,10 +66,10 @@ pub fn newest(db: &mut Db, tenant_id: &str, gateways: &Gateways) -> Result<(Vec<
     Ok((dead_letter_view::read(db, tenant_id, messages, gateways)?, shop_view::read(db, tenant_id, from_shop)?))
 }
 
-fn order_id(entry: &Entry) -> &str {
+fn order_id(entry: &OpenIssue) -> &str {
     match entry {
-        Entry::Outbox(message) => &message.order_id,
-        Entry::Inbox(entry) => entry.order_id.as_deref().unwrap_or_default(),
+        OpenIssue::DeadLetter(message) => &message.order_id,
+        OpenIssue::Shop(entry) => entry.order_id.as_deref().unwrap_or_default(),
     }
 }
 
@@ -82,8 +86,8 @@ fn grouped<T>(items: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<Vec<T>> {
 }
 
 impl Page {
-    fn title(group: &[Case]) -> String {
-        match &group[0].stuck.unmapped {
+    fn title(group: &[DeadLetterView]) -> String {
+        match &group[0].dead_letter.unmapped {
             Some(source @ Source::Tax(_)) => format!("The ERP needs a tax for the {}", source.label()),
             Some(source) => format!("The ERP needs a product for {}", source.label()),
             None => group[0].summary(),
@@ -94,7 +98,7 @@ impl Page {
         counted(group.len(), "issue")
     }
 
-    /// The cases that are always shown, and the others.
+    /// The issues that are always shown, and the others.
     fn split<T>(group: &[T]) -> (&[T], &[T]) {
         group.split_at(group.len().min(SHOWN))
     }

@@ -16,7 +16,7 @@ pub struct Layout {
     /// Whether the key may cancel orders and correct their addresses.
     pub may_write: bool,
     /// The number of issues.
-    pub stuck: i64,
+    pub issue_count: i64,
     /// The database time.
     pub now: db::Timestamp,
     /// The search term.
@@ -47,14 +47,14 @@ const NOTICES: &[(&str, &str)] = &[
 
 impl Layout {
     /// The layout of the page at the URL `here`, with the query parameters `q` and `done`.
-    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Timestamp, stuck: i64) -> Layout {
+    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Timestamp, issue_count: i64) -> Layout {
         Layout {
             assets_version: super::assets::VERSION.as_str(),
             who: who.client_id.clone(),
             tenant: who.tenant_id.clone(),
             may_decide: who.has_scope("operations:manage"),
             may_write: who.has_scope("orders:write"),
-            stuck,
+            issue_count,
             now,
             q: q.to_owned(),
             here: without_done(here),
@@ -64,7 +64,7 @@ impl Layout {
 
     /// The number of issues, for display.
     pub fn issue_count_text(&self) -> String {
-        super::display::capped_count(self.stuck)
+        super::display::capped_count(self.issue_count)
     }
 
     /// Whether the page belongs to this section of the navigation.

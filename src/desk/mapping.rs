@@ -6,7 +6,7 @@ use askama::Template;
 
 use super::command::{self, is_settled, key_for};
 use super::display::counted;
-use super::issues::dead_letter_view::{self, Case};
+use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::layout::{Layout, with_done};
 use super::request::{DeskContext, html, redirect};
 use super::{queries, remote};
@@ -15,7 +15,7 @@ use crate::commands::set_mapping::SetMapping;
 use crate::connectors::Gateways;
 use crate::connectors::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
 use crate::db::{Db, DbError};
-use crate::issues::dead_letters::{self, StuckCursor};
+use crate::issues::dead_letters::{self, DeadLetterCursor};
 use crate::problem::{Code, Problem};
 use crate::store::connection::{self, Destination};
 
@@ -40,7 +40,7 @@ struct Form {
     /// The name of a line with this SKU or kind, or empty.
     sold_as: String,
     current: Option<String>,
-    waiting: Vec<Case>,
+    waiting: Vec<DeadLetterView>,
     search: String,
     /// The ERP's products or taxes, or why it could not be asked.
     candidates: Result<Vec<Candidate>, String>,
@@ -55,12 +55,12 @@ impl Form {
         candidates.len() >= MAX_CANDIDATES
     }
 
-    fn shown(&self) -> &[Case] {
+    fn shown(&self) -> &[DeadLetterView] {
         &self.waiting[..self.waiting.len().min(SHOWN)]
     }
 
     fn button(&self) -> String {
-        match self.waiting.iter().filter(|case| case.safety.is_safe()).count() {
+        match self.waiting.iter().filter(|issue| issue.safety.is_safe()).count() {
             0 => "Save mapping".to_owned(),
             count => format!("Save and resend {}", counted(count, "order")),
         }
@@ -82,7 +82,7 @@ pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
     let wanted = source.clone();
     let read = context.read_with_layout(move |db, tenant_id| {
         let waiting = waiting_for(db, tenant_id, &wanted, &gateways)?;
-        let order = waiting.first().map(|case| queries::order(db, tenant_id, &case.order.order_id)).transpose()?;
+        let order = waiting.first().map(|issue| queries::order(db, tenant_id, &issue.order.order_id)).transpose()?;
         let mut lines = order.flatten().into_iter().flat_map(|(_, order)| order.items);
         let sold_as = lines.find(|line| Source::of_line(line).as_ref() == Some(&wanted)).and_then(|line| line.name);
         Ok((waiting, sold_as.unwrap_or_default(), stored(db, tenant_id)?.get(&wanted).map(str::to_owned)))
@@ -129,10 +129,10 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
     }
     let mut is_complete = true;
     // Oldest first, so that the ERP gets the orders in their sequence.
-    for case in waiting.iter().rev() {
-        let (id, since) = (&case.stuck.operation_id, case.seen_at());
+    for issue in waiting.iter().rev() {
+        let (id, since) = (&issue.dead_letter.operation_id, issue.seen_at());
         is_complete &=
-            case.safety.is_safe() && is_settled(command::retry(&context, &key_for(&context, id), id, &since).await)?;
+            issue.safety.is_safe() && is_settled(command::retry(&context, &key_for(&context, id), id, &since).await)?;
     }
     Ok(redirect(&with_done("/desk/stuck", if is_complete { "map" } else { "partly" })))
 }
@@ -147,13 +147,18 @@ fn stored(db: &mut Db, tenant_id: &str) -> Result<Mappings, DbError> {
 }
 
 /// Every issue whose last attempt lacked this mapping, newest first.
-fn waiting_for(db: &mut Db, tenant_id: &str, source: &Source, gateways: &Gateways) -> Result<Vec<Case>, DbError> {
+fn waiting_for(
+    db: &mut Db,
+    tenant_id: &str,
+    source: &Source,
+    gateways: &Gateways,
+) -> Result<Vec<DeadLetterView>, DbError> {
     let (mut waiting, mut after) = (Vec::new(), None);
     loop {
         let mut batch = dead_letters::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
         let Some(last) = batch.last() else { return Ok(waiting) };
-        after = Some(StuckCursor { since: last.since, operation_id: last.operation_id.clone() });
-        batch.retain(|stuck| stuck.unmapped.as_ref() == Some(source));
+        after = Some(DeadLetterCursor { since: last.since, operation_id: last.operation_id.clone() });
+        batch.retain(|dead_letter| dead_letter.unmapped.as_ref() == Some(source));
         waiting.extend(dead_letter_view::read(db, tenant_id, batch, gateways)?);
     }
 }

@@ -6,8 +6,8 @@ use model::order::{Address, Order, OrderLine};
 use rust_decimal::Decimal;
 
 use super::display::DisplayTime;
-use super::issues::dead_letter_view::{self, Case};
-use super::issues::shop_view::{self, ShopCase};
+use super::issues::dead_letter_view::{self, DeadLetterView};
+use super::issues::shop_view::{self, ShopIssuesView};
 use super::layout::Layout;
 use super::links::{Links, Sites};
 use super::queries::{self, Entry};
@@ -26,7 +26,7 @@ use crate::store::shipment::{Ledger, Shipment};
 use crate::store::shop::OrderKey;
 
 /// Each issue has three forms, so only the newest are shown. The others appear as these are resolved.
-const MAX_CASES: usize = 50;
+const MAX_ISSUES: usize = 50;
 
 #[derive(Template)]
 #[template(path = "order.html")]
@@ -36,8 +36,8 @@ struct Page {
     links: Links,
     headline: Headline,
     delay: Option<Delay>,
-    cases: Vec<Case>,
-    shop_cases: Vec<ShopCase>,
+    dead_letters: Vec<DeadLetterView>,
+    shop_issues: Vec<ShopIssuesView>,
     may_cancel: bool,
     may_correct: bool,
     totals: Vec<totals::Row>,
@@ -117,13 +117,13 @@ fn read(
     let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some((row, order)) = queries::order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else { return Ok(None) };
-    let mut stuck = dead_letters::of_order(db, tenant_id, order_id)?;
-    let rest = stuck.split_off(stuck.len().min(MAX_CASES));
-    stuck.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
-    let cases = dead_letter_view::read(db, tenant_id, stuck, gateways)?;
-    let from_shop = issues::entry_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+    let mut found = dead_letters::of_order(db, tenant_id, order_id)?;
+    let rest = found.split_off(found.len().min(MAX_ISSUES));
+    found.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
+    let dead_letters = dead_letter_view::read(db, tenant_id, found, gateways)?;
+    let from_shop = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
 
-    let may_be_in_erp = cases.iter().any(|case| case.is_for_erp() && case.safety.may_have_arrived());
+    let may_be_in_erp = dead_letters.iter().any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
     let is_active = matches!(row.status, Status::Accepted | Status::Confirmed) || row.has_open_rejection();
     let may_change = layout.may_write && is_active && row.fulfilment == Fulfilment::Open;
     let takes_address = match row.status {
@@ -133,9 +133,9 @@ fn read(
     let erp = connection::find(db, tenant_id, Destination::Erp)?;
     Ok(Some(Page {
         links: Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp),
-        headline: headline(&entry, &cases, &events),
-        delay: (entry.status == Status::Accepted && cases.is_empty()).then(|| Delay::of(erp)).flatten(),
-        shop_cases: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
+        headline: headline(&entry, &dead_letters, &events),
+        delay: (entry.status == Status::Accepted && dead_letters.is_empty()).then(|| Delay::of(erp)).flatten(),
+        shop_issues: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
         may_cancel: may_change,
         may_correct: may_change && takes_address && row.erased_at.is_none(),
         totals: totals::of(&order, row.paid_and_refunded()?, is_active),
@@ -144,16 +144,16 @@ fn read(
         ledger: Ledger::load(db, tenant_id, order_id)?,
         layout,
         entry,
-        cases,
+        dead_letters,
         row,
         order,
     }))
 }
 
-fn headline(entry: &Entry, cases: &[Case], events: &[Event]) -> Headline {
+fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[Event]) -> Headline {
     let arrival = timeline::arrival(events).map(DisplayTime);
     let named = entry.erp_reference.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
-    let has_issue = cases.iter().any(Case::is_for_erp);
+    let has_issue = dead_letters.iter().any(DeadLetterView::is_for_erp);
     let (text, since) = match entry.status {
         Status::Confirmed if entry.is_held => {
             (format!("The ERP has it{named}, and holds it until it is paid"), arrival)

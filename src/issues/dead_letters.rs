@@ -28,7 +28,7 @@ crate::token_enum! {
 
 crate::token_enum! {
     /// Why a message needs attention. It follows from the message's row, so it is not stored.
-    pub enum IssueCode {
+    pub enum DeadLetterCode {
         /// The ERP rejected the order.
         OrderRejected = "order_rejected",
         /// The ERP rejected a payment or a refund, or a shop rejected a notification.
@@ -48,7 +48,7 @@ crate::token_enum! {
 
 /// A dead letter or a rejected order that needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stuck {
+pub struct DeadLetter {
     /// Since when it has needed attention.
     pub since: db::Timestamp,
     /// Which kind of entry it is.
@@ -72,28 +72,28 @@ pub struct Stuck {
     pub unmapped: Option<Source>,
 }
 
-impl Stuck {
+impl DeadLetter {
     /// The stable code of this issue.
     #[must_use]
-    pub fn code(&self) -> IssueCode {
+    pub fn code(&self) -> DeadLetterCode {
         match self.last_outcome {
-            _ if self.reason == Reason::Rejected => IssueCode::OrderRejected,
-            _ if self.unknown_since.is_some() && self.elsewhere => IssueCode::DestinationChanged,
-            Some(Outcome::Conflict) => IssueCode::Conflict,
-            _ if self.unknown_since.is_some() => IssueCode::OutcomeUnknown,
-            Some(Outcome::Rejected) => IssueCode::MessageRejected,
-            Some(_) => IssueCode::RetriesExhausted,
-            None => IssueCode::OrderNotExported,
+            _ if self.reason == Reason::Rejected => DeadLetterCode::OrderRejected,
+            _ if self.unknown_since.is_some() && self.elsewhere => DeadLetterCode::DestinationChanged,
+            Some(Outcome::Conflict) => DeadLetterCode::Conflict,
+            _ if self.unknown_since.is_some() => DeadLetterCode::OutcomeUnknown,
+            Some(Outcome::Rejected) => DeadLetterCode::MessageRejected,
+            Some(_) => DeadLetterCode::RetriesExhausted,
+            None => DeadLetterCode::OrderNotExported,
         }
     }
 }
 
 /// A keyset pagination cursor: the position of the last entry of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StuckCursor {
-    /// [`Stuck::since`] of that entry.
+pub struct DeadLetterCursor {
+    /// [`DeadLetter::since`] of that entry.
     pub since: db::Timestamp,
-    /// [`Stuck::operation_id`] of that entry.
+    /// [`DeadLetter::operation_id`] of that entry.
     pub operation_id: String,
 }
 
@@ -135,37 +135,42 @@ pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
     Ok(unresolved)
 }
 
-/// Up to `limit` stuck entries of a tenant after the cursor `after`, newest first.
-pub fn list(db: &mut Db, tenant_id: &str, after: Option<&StuckCursor>, limit: i64) -> Result<Vec<Stuck>, DbError> {
+/// Up to `limit` dead letters of a tenant after the cursor `after`, newest first.
+pub fn list(
+    db: &mut Db,
+    tenant_id: &str,
+    after: Option<&DeadLetterCursor>,
+    limit: i64,
+) -> Result<Vec<DeadLetter>, DbError> {
     read(db, tenant_id, Filter { after, order_id: None, limit })
 }
 
 /// The entries of one order, newest first.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Stuck>, DbError> {
+pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<DeadLetter>, DbError> {
     read(db, tenant_id, Filter { after: None, order_id: Some(order_id), limit: i64::MAX })
 }
 
 /// Selects the entries to read.
 #[derive(Clone, Copy, Debug)]
 struct Filter<'a> {
-    after: Option<&'a StuckCursor>,
+    after: Option<&'a DeadLetterCursor>,
     order_id: Option<&'a str>,
     limit: i64,
 }
 
-fn read(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<Stuck>, DbError> {
+fn read(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<DeadLetter>, DbError> {
     let mut found = unresolved(db, tenant_id, selection)?;
     found.extend(rejected(db, tenant_id, selection)?);
     found.sort_unstable_by(|one, other| (other.since, &other.operation_id).cmp(&(one.since, &one.operation_id)));
     found.truncate(usize::try_from(selection.limit).unwrap_or_default());
     let operation_ids: Vec<&str> = found.iter().map(|found| found.operation_id.as_str()).collect();
     let mut messages = messages(db, tenant_id, &operation_ids)?;
-    let stuck = found.into_iter().filter_map(|found| {
+    let dead_letters = found.into_iter().filter_map(|found| {
         let message = messages.remove(&found.operation_id);
         // A message of a kind that only a newer version knows is listed by that version.
-        (message.is_some() || found.reason == Reason::Rejected).then(|| found.stuck(message))
+        (message.is_some() || found.reason == Reason::Rejected).then(|| found.with_message(message))
     });
-    Ok(stuck.collect())
+    Ok(dead_letters.collect())
 }
 
 /// An entry of one of the two indexes.
@@ -187,7 +192,7 @@ fn unresolved(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec
         if let Some(order_id) = selection.order_id {
             rows = rows.filter(operations::order_id.eq(order_id));
         }
-        if let Some(StuckCursor { since, operation_id }) = selection.after {
+        if let Some(DeadLetterCursor { since, operation_id }) = selection.after {
             rows = rows.filter(operations::updated_at.lt(since).or(
                 operations::updated_at.eq(since).and(operations::operation_id.lt(operation_id))));
         }
@@ -210,7 +215,7 @@ fn rejected(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<F
         if let Some(order_id) = selection.order_id {
             rows = rows.filter(orders::order_id.eq(order_id));
         }
-        if let Some(StuckCursor { since, operation_id }) = selection.after {
+        if let Some(DeadLetterCursor { since, operation_id }) = selection.after {
             rows = rows.filter(orders::updated_at.lt(since).or(
                 orders::updated_at.eq(since).and(orders::operation_id.lt(operation_id))));
         }
@@ -256,7 +261,7 @@ fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<Hash
 }
 
 impl Found {
-    fn stuck(self, message: Option<Message>) -> Stuck {
+    fn with_message(self, message: Option<Message>) -> DeadLetter {
         let Found { since, reason, operation_id, order_id } = self;
         // A rejected order outlives its idempotency key, but its message is deleted with the key.
         let (kind, unknown_since, elsewhere, last_outcome, detail, unmapped) = message.unwrap_or_else(|| {
@@ -267,6 +272,17 @@ impl Found {
         let held_back = || "it was not sent, because the ERP does not have its order".to_owned();
         let detail = detail.unwrap_or_else(held_back);
         let (elsewhere, unmapped) = (elsewhere != 0, unmapped.as_deref().and_then(Source::from_text));
-        Stuck { since, reason, order_id, operation_id, kind, last_outcome, detail, unknown_since, elsewhere, unmapped }
+        DeadLetter {
+            since,
+            reason,
+            order_id,
+            operation_id,
+            kind,
+            last_outcome,
+            detail,
+            unknown_since,
+            elsewhere,
+            unmapped,
+        }
     }
 }

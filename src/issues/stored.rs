@@ -346,7 +346,7 @@ pub fn orders_with(db: &mut Db, shop: &Shop, codes: &[IssueCode], limit: i64) ->
 
 /// The open issues of one order, as they are listed.
 #[derive(Clone, Debug)]
-pub struct ShopEntry {
+pub struct ShopIssues {
     /// When the newest issue was raised.
     pub since: Timestamp,
     /// The id of the newest issue. Resolving it resolves the whole entry.
@@ -363,7 +363,7 @@ pub struct ShopEntry {
     pub summary: Summary,
 }
 
-impl ShopEntry {
+impl ShopIssues {
     /// The code of the most important issue.
     #[must_use]
     pub fn code(&self) -> IssueCode {
@@ -390,7 +390,7 @@ pub fn list(
     tenant_id: &str,
     after: Option<(Timestamp, &str)>,
     limit: i64,
-) -> Result<Vec<ShopEntry>, DbError> {
+) -> Result<Vec<ShopIssues>, DbError> {
     let newest: Vec<Row> = on_db!(&mut *db, conn => {
         let mut rows = issues::table
             .filter(issues::tenant_id.eq(tenant_id))
@@ -407,14 +407,14 @@ pub fn list(
 }
 
 /// The entry of one order, if it has open issues.
-pub fn entry_of_order(db: &mut Db, key: &OrderKey) -> Result<Option<ShopEntry>, DbError> {
+pub fn open_of_order(db: &mut Db, key: &OrderKey) -> Result<Option<ShopIssues>, DbError> {
     let open = rows_of_order(db, key)?.into_iter().filter(|row| row.state == State::Open);
     let Some(newest) = open.max_by_key(|row| (row.created_at, row.issue_id.clone())) else { return Ok(None) };
     Ok(entries(db, &key.tenant_id, &[newest])?.pop())
 }
 
 /// The entries that these issues represent.
-fn entries(db: &mut Db, tenant_id: &str, newest: &[Row]) -> Result<Vec<ShopEntry>, DbError> {
+fn entries(db: &mut Db, tenant_id: &str, newest: &[Row]) -> Result<Vec<ShopIssues>, DbError> {
     let channels: BTreeSet<&str> = newest.iter().map(|row| row.channel.as_str()).collect();
     let ids: Vec<&str> = newest.iter().filter_map(|row| row.external_order_id.as_deref()).collect();
     let mut open: Vec<Row> = on_db!(&mut *db, conn => Unprepared(issues::table
@@ -448,7 +448,7 @@ fn entries(db: &mut Db, tenant_id: &str, newest: &[Row]) -> Result<Vec<ShopEntry
             rows.push(row);
         }
         let summary = rows.iter().find_map(|row| serde_json::from_str(row.summary.as_ref()?).ok());
-        Ok(ShopEntry {
+        Ok(ShopIssues {
             since: row.created_at,
             issue_id: row.issue_id.clone(),
             channel: row.channel.clone(),
@@ -474,7 +474,7 @@ pub fn oldest(db: &mut Db, tenant_id: &str, limit: i64) -> Result<Vec<Timestamp>
 }
 
 /// How many entries of a tenant are about refunds only.
-pub fn count_refund_entries(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
+pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
     let open: Vec<((String, Option<String>), IssueCode)> = on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())

@@ -89,7 +89,7 @@ pub fn has_pending_withdrawal(db: &mut Db, tenant_id: &str, order: &OrderRow) ->
 }
 
 /// Whether a refund of the order needs an operator.
-pub fn has_stuck_refund(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+pub fn has_dead_letter_refund(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
     Ok(states(db, tenant_id, order, &[Kind::Erp(MessageType::RefundCreated)])?.contains(&State::DeadLetter))
 }
 

@@ -56,10 +56,10 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
         let found = channels::list(db, tenant_id, CHANNELS)?;
         channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
         due.extend(oldest_due(db, tenant_id)?);
-        let (stuck, labels) = (issues::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
-        samples.push(sample(&gauge::STUCK, labels.clone(), stuck.count));
+        let (tally, labels) = (issues::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
+        samples.push(sample(&gauge::STUCK, labels.clone(), tally.count));
         samples.push(sample(&gauge::STUCK_REFUNDS, labels.clone(), issues::count_refunds(db, tenant_id)?));
-        samples.extend(stuck.oldest.map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))));
+        samples.extend(tally.oldest.map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))));
     }
     for shop in shop::all(db)? {
         for (way, _, since) in shop.errors() {

@@ -4,8 +4,8 @@
 use actix_web::HttpResponse;
 use askama::Template;
 
-use super::dead_letter_view::Case;
-use super::shop_view::ShopCase;
+use super::dead_letter_view::DeadLetterView;
+use super::shop_view::ShopIssuesView;
 use crate::commands::Command;
 use crate::commands::retry_operation::RetryOperation;
 use crate::desk::command::{self, is_settled, key_for};
@@ -114,53 +114,57 @@ async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selecte
     };
     let gateways = context.gateways();
     let read = context.read_with_layout(move |db, tenant_id| issues::newest(db, tenant_id, &gateways));
-    let (layout, (cases, shop_cases)) = read.await?;
+    let (layout, (dead_letters, shop_issues)) = read.await?;
 
     let tokens: Vec<&str> = context.values("issue").collect();
-    let token_of = |case: &Case| tokens.iter().find(|token| token.split('@').next() == Some(&case.stuck.operation_id));
-    let cases: Vec<(&Case, &str)> = cases.iter().filter_map(|case| Some((case, *token_of(case)?))).collect();
-    let mut selected: Vec<Selected> = cases.iter().map(|(case, token)| of_case(case, token, action, &cases)).collect();
-    let shop_cases = shop_cases.iter().filter(|case| tokens.contains(&case.entry.issue_id.as_str()));
-    selected.extend(shop_cases.map(|case| of_shop_case(case, action)));
+    let token_of = |issue: &DeadLetterView| {
+        tokens.iter().find(|token| token.split('@').next() == Some(&issue.dead_letter.operation_id))
+    };
+    let dead_letters: Vec<(&DeadLetterView, &str)> =
+        dead_letters.iter().filter_map(|issue| Some((issue, *token_of(issue)?))).collect();
+    let mut selected: Vec<Selected> =
+        dead_letters.iter().map(|(issue, token)| of_dead_letter(issue, token, action, &dead_letters)).collect();
+    let shop_issues = shop_issues.iter().filter(|issue| tokens.contains(&issue.open.issue_id.as_str()));
+    selected.extend(shop_issues.map(|issue| of_shop_issues(issue, action)));
     Ok((layout, action, selected))
 }
 
-fn of_case(case: &Case, token: &str, action: Action, all: &[(&Case, &str)]) -> Selected {
-    let closes_its_order = |(other, token): &(&Case, &str)| {
+fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action, all: &[(&DeadLetterView, &str)]) -> Selected {
+    let closes_its_order = |(other, token): &(&DeadLetterView, &str)| {
         let is_closed = *token == other.token() && !other.safety.may_have_arrived();
-        other.order.order_id == case.order.order_id && other.stuck.kind.is_export() && is_closed
+        other.order.order_id == issue.order.order_id && other.dead_letter.kind.is_export() && is_closed
     };
     let obstacle = match action {
-        _ if token != case.token() => Some("It was attempted again after you selected it."),
-        Action::Retry if !case.safety.is_safe() => Some(case.safety.text()),
-        Action::Close if case.safety.may_have_arrived() => Some("It may have arrived. Decide on the order's page."),
-        Action::Close if case.is_below && !all.iter().any(closes_its_order) => Some(case.safety.text()),
+        _ if token != issue.token() => Some("It was attempted again after you selected it."),
+        Action::Retry if !issue.safety.is_safe() => Some(issue.safety.text()),
+        Action::Close if issue.safety.may_have_arrived() => Some("It may have arrived. Decide on the order's page."),
+        Action::Close if issue.is_below && !all.iter().any(closes_its_order) => Some(issue.safety.text()),
         Action::Retry | Action::Close => None,
     };
     Selected {
         token: token.to_owned(),
-        order_id: Some(case.order.order_id.clone()),
-        number: case.order.number.clone(),
-        customer: case.order.customer.clone(),
-        summary: format!("{}: {}", case.summary(), case.stuck.detail),
-        target: Target::Operation { operation_id: case.stuck.operation_id.clone(), since: case.seen_at() },
+        order_id: Some(issue.order.order_id.clone()),
+        number: issue.order.number.clone(),
+        customer: issue.order.customer.clone(),
+        summary: format!("{}: {}", issue.summary(), issue.dead_letter.detail),
+        target: Target::Operation { operation_id: issue.dead_letter.operation_id.clone(), since: issue.seen_at() },
         obstacle,
     }
 }
 
-fn of_shop_case(case: &ShopCase, action: Action) -> Selected {
+fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
     let obstacle = match action {
-        Action::Retry if !case.allows_recheck => Some("There is nothing to retry. Close it when it is dealt with."),
-        Action::Close if case.is_being_retried() => Some("It is retried automatically, and closing would discard it."),
+        Action::Retry if !issue.allows_recheck => Some("There is nothing to retry. Close it when it is dealt with."),
+        Action::Close if issue.is_being_retried() => Some("It is retried automatically, and closing would discard it."),
         Action::Retry | Action::Close => None,
     };
     Selected {
-        token: case.entry.issue_id.clone(),
-        order_id: case.entry.order_id.clone(),
-        number: if case.number.is_empty() { case.entry.channel.clone() } else { case.number.clone() },
-        customer: case.customer.clone(),
-        summary: case.entry.text(),
-        target: Target::ShopIssue { issue_id: case.entry.issue_id.clone() },
+        token: issue.open.issue_id.clone(),
+        order_id: issue.open.order_id.clone(),
+        number: if issue.number.is_empty() { issue.open.channel.clone() } else { issue.number.clone() },
+        customer: issue.customer.clone(),
+        summary: issue.open.text(),
+        target: Target::ShopIssue { issue_id: issue.open.issue_id.clone() },
         obstacle,
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::connectors::{MessageType, Verification};
 use crate::desk::badge::{Badge, Tone};
-use crate::issues::dead_letters::Stuck;
+use crate::issues::dead_letters::DeadLetter;
 use crate::outbox::Kind;
 use crate::store::connection::outcome::Outcome;
 use crate::store::order::Status;
@@ -33,16 +33,17 @@ impl RetrySafety {
     /// Assesses an issue. `how` is the way its gateway resolves an unknown outcome; `None` if there
     /// is no gateway, as for mail.
     #[must_use]
-    pub fn of(stuck: &Stuck, order: Status, how: Option<Verification>) -> RetrySafety {
-        let is_payment = matches!(stuck.kind, Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated));
+    pub fn of(dead_letter: &DeadLetter, order: Status, how: Option<Verification>) -> RetrySafety {
+        let is_payment =
+            matches!(dead_letter.kind, Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated));
         if is_payment && matches!(order, Status::Accepted | Status::Rejected) {
             return RetrySafety::OrderFirst;
         }
-        let is_unknown = stuck.unknown_since.is_some();
-        match (stuck.last_outcome, how) {
+        let is_unknown = dead_letter.unknown_since.is_some();
+        match (dead_letter.last_outcome, how) {
             (_, Some(Verification::Manual) | None) if is_unknown => RetrySafety::CheckManually,
-            _ if is_unknown && stuck.elsewhere => RetrySafety::CheckManually,
-            (Some(Outcome::Conflict), _) if stuck.unmapped.is_some() => RetrySafety::NeedsMapping,
+            _ if is_unknown && dead_letter.elsewhere => RetrySafety::CheckManually,
+            (Some(Outcome::Conflict), _) if dead_letter.unmapped.is_some() => RetrySafety::NeedsMapping,
             (Some(Outcome::Conflict), _) => RetrySafety::Conflict,
             (_, Some(Verification::Resend)) if is_unknown => RetrySafety::Deduplicated,
             _ if is_unknown => RetrySafety::LookupFirst,
@@ -118,13 +119,13 @@ mod tests {
     use super::RetrySafety;
     use crate::connectors::{MessageType, Verification};
     use crate::db::Timestamp;
-    use crate::issues::dead_letters::{Reason, Stuck};
+    use crate::issues::dead_letters::{DeadLetter, Reason};
     use crate::outbox::Kind;
     use crate::store::connection::outcome::Outcome;
     use crate::store::order::Status;
 
-    fn stuck(kind: Kind, last_outcome: Outcome, in_doubt: bool) -> Stuck {
-        Stuck {
+    fn dead_letter(kind: Kind, last_outcome: Outcome, in_doubt: bool) -> DeadLetter {
+        DeadLetter {
             since: Timestamp::default(),
             reason: Reason::Unresolved,
             order_id: "ord_1".to_owned(),
@@ -141,9 +142,9 @@ mod tests {
     #[test]
     fn a_message_possibly_at_a_previous_erp_needs_a_manual_check() {
         let order = Kind::Erp(MessageType::OrderCreated);
-        let stuck = Stuck { elsewhere: true, ..stuck(order, Outcome::Unknown, true) };
+        let dead_letter = DeadLetter { elsewhere: true, ..dead_letter(order, Outcome::Unknown, true) };
         assert_eq!(
-            RetrySafety::of(&stuck, Status::Accepted, Some(Verification::LookupThenSend)),
+            RetrySafety::of(&dead_letter, Status::Accepted, Some(Verification::LookupThenSend)),
             RetrySafety::CheckManually
         );
     }
@@ -173,7 +174,7 @@ mod tests {
             (Kind::Mail, Outcome::Unknown, true, Status::Confirmed, None, RetrySafety::CheckManually),
         ] {
             assert_eq!(
-                RetrySafety::of(&stuck(kind, outcome, in_doubt), status, how),
+                RetrySafety::of(&dead_letter(kind, outcome, in_doubt), status, how),
                 safety,
                 "{kind:?} {outcome:?} {how:?}"
             );

@@ -7,12 +7,12 @@ use crate::db::{Db, DbError};
 use crate::desk::display::DisplayTime;
 use crate::desk::links::{Links, Sites};
 use crate::desk::queries::{self, Entry};
-use crate::issues::{Issue, IssueCode, ShopEntry};
+use crate::issues::{Issue, IssueCode, ShopIssues};
 
 /// The open issues of one order of a shop, or one issue of the shop itself.
-pub struct ShopCase {
+pub struct ShopIssuesView {
     /// The issues.
-    pub entry: ShopEntry,
+    pub open: ShopIssues,
     /// The order number, or empty if there is no order.
     pub number: String,
     /// The customer's name, or empty.
@@ -25,65 +25,65 @@ pub struct ShopCase {
     pub allows_recheck: bool,
 }
 
-/// Builds the cases of these entries.
-pub fn read(db: &mut Db, tenant_id: &str, entries: Vec<ShopEntry>) -> Result<Vec<ShopCase>, DbError> {
-    let ids: Vec<&str> = entries.iter().filter_map(|entry| entry.order_id.as_deref()).collect();
+/// Builds the views of these issues.
+pub fn read(db: &mut Db, tenant_id: &str, found: Vec<ShopIssues>) -> Result<Vec<ShopIssuesView>, DbError> {
+    let ids: Vec<&str> = found.iter().filter_map(|open| open.order_id.as_deref()).collect();
     let (orders, sites) = (queries::entries(db, tenant_id, &ids)?, Sites::read(db, tenant_id)?);
-    let case = |entry: ShopEntry| {
-        let order = entry.order_id.as_ref().and_then(|id| orders.get(id));
-        ShopCase::new(entry, order, &sites)
+    let view = |open: ShopIssues| {
+        let order = open.order_id.as_ref().and_then(|id| orders.get(id));
+        ShopIssuesView::new(open, order, &sites)
     };
-    Ok(entries.into_iter().map(case).collect())
+    Ok(found.into_iter().map(view).collect())
 }
 
-impl ShopCase {
-    fn new(entry: ShopEntry, order: Option<&Entry>, sites: &Sites) -> ShopCase {
-        let (summary, external_id) = (entry.summary.clone(), entry.external_order_id.as_deref());
+impl ShopIssuesView {
+    fn new(open: ShopIssues, order: Option<&Entry>, sites: &Sites) -> ShopIssuesView {
+        let (summary, external_id) = (open.summary.clone(), open.external_order_id.as_deref());
         let mut links = match order {
             Some(order) => sites.links(order, false),
-            None => Links { shop: external_id.and_then(|id| sites.in_shop(&entry.channel, id)), erp: None },
+            None => Links { shop: external_id.and_then(|id| sites.in_shop(&open.channel, id)), erp: None },
         };
         // This link comes from the shop, and a browser would also follow `javascript:`.
         let reported = summary.link.filter(|link| link.starts_with("https://") || link.starts_with("http://"));
         links.shop = links.shop.or(reported);
-        let has_shop_order = external_id.is_some() && sites.shop(&entry.channel).is_some();
+        let has_shop_order = external_id.is_some() && sites.shop(&open.channel).is_some();
         let number = summary.number.or(order.map(|order| order.number.clone()));
-        ShopCase {
+        ShopIssuesView {
             number: number.or(external_id.map(str::to_owned)).unwrap_or_default(),
             customer: summary.customer.or(order.map(|order| order.customer.clone())).unwrap_or_default(),
             total: summary.amount.or(order.map(|order| order.total.clone())).unwrap_or_default(),
             links,
-            allows_recheck: has_shop_order && entry.issues.iter().any(|issue| issue.code.is_of_inbox()),
-            entry,
+            allows_recheck: has_shop_order && open.issues.iter().any(|issue| issue.code.is_of_inbox()),
+            open,
         }
     }
 
     /// Since when it has needed attention.
     pub fn since(&self) -> DisplayTime {
-        DisplayTime(self.entry.since)
+        DisplayTime(self.open.since)
     }
 
     /// What the most important issue is about.
     pub fn topic(&self) -> &'static str {
-        topic(self.entry.code())
+        topic(self.open.code())
     }
 
     /// Whether closing it would discard a webhook that is still being retried.
     pub fn is_being_retried(&self) -> bool {
-        self.entry.issues.iter().any(|issue| issue.code.is_failure())
+        self.open.issues.iter().any(|issue| issue.code.is_failure())
     }
 
-    /// The text of each issue. Changed values are left to [`ShopCase::changes`].
+    /// The text of each issue. Changed values are left to [`ShopIssuesView::changes`].
     pub fn texts(&self) -> Vec<String> {
         let text = |issue: &Issue| {
             if issue.params.changes.is_empty() { issue.text() } else { issue.clone().value("see the table").text() }
         };
-        self.entry.issues.iter().map(text).filter(|text| !text.is_empty()).collect()
+        self.open.issues.iter().map(text).filter(|text| !text.is_empty()).collect()
     }
 
     /// The changed values, each with its label.
     pub fn changes(&self) -> Vec<(String, &Difference)> {
-        let changes = self.entry.issues.iter().flat_map(|issue| &issue.params.changes);
+        let changes = self.open.issues.iter().flat_map(|issue| &issue.params.changes);
         changes.map(|change| (label(change), change)).collect()
     }
 }

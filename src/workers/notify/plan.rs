@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::db::Timestamp;
-use crate::issues::Entry;
-use crate::issues::dead_letters::IssueCode;
+use crate::issues::OpenIssue;
+use crate::issues::dead_letters::DeadLetterCode;
 use crate::issues::health::{ConnectionId, Health, State};
 use crate::store::connection::Destination;
 
@@ -39,7 +39,7 @@ pub struct Facts {
     /// The number of its issues.
     pub issue_count: i64,
     /// Those that are older than `delay`, newest first.
-    pub issues: Vec<Entry>,
+    pub issues: Vec<OpenIssue>,
 }
 
 /// A message for an operator.
@@ -123,14 +123,14 @@ fn attention(facts: &Facts) -> News {
     let mut causes = BTreeMap::<String, i64>::new();
     for issue in &facts.issues {
         let cause = match issue {
-            Entry::Outbox(stuck) => match &stuck.unmapped {
+            OpenIssue::DeadLetter(dead_letter) => match &dead_letter.unmapped {
                 Some(source) => format!("no mapping for {}", source.label()),
-                None if stuck.code() == IssueCode::OrderNotExported => {
+                None if dead_letter.code() == DeadLetterCode::OrderNotExported => {
                     "payment or refund waiting for its order".to_owned()
                 }
-                None => stuck.code().as_str().replace('_', " "),
+                None => dead_letter.code().as_str().replace('_', " "),
             },
-            Entry::Inbox(entry) => entry.code().as_str().replace('_', " "),
+            OpenIssue::Shop(entry) => entry.code().as_str().replace('_', " "),
         };
         *causes.entry(cause).or_default() += 1;
     }
@@ -148,7 +148,7 @@ fn attention(facts: &Facts) -> News {
 mod tests {
     use super::*;
     use crate::connectors::MessageType;
-    use crate::issues::dead_letters::{Reason, Stuck};
+    use crate::issues::dead_letters::{DeadLetter, Reason};
     use crate::outbox::Kind;
     use crate::store::connection::outcome::Outcome;
 
@@ -156,8 +156,8 @@ mod tests {
         Timestamp::default() + Duration::from_mins(minute)
     }
 
-    fn rejected(minute: u64) -> Entry {
-        Entry::Outbox(Stuck {
+    fn rejected(minute: u64) -> OpenIssue {
+        OpenIssue::DeadLetter(DeadLetter {
             since: at(minute),
             reason: Reason::Rejected,
             order_id: String::new(),

@@ -25,7 +25,7 @@ mod webhooks;
 use std::time::Duration;
 
 use order_service::db::LOCK_WAIT;
-use order_service::issues::{Resolution, ShopEntry};
+use order_service::issues::{Resolution, ShopIssues};
 use order_service::store::shop::retention;
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ fn has_only(world: &World, code: &str) -> bool {
 fn text(world: &World) -> String {
     let entries = order_service::issues::stored::list(&mut connect(world.database()), TENANT, None, 100)
         .expect("the database works");
-    let text = entries.iter().map(ShopEntry::text).collect::<Vec<_>>().join("\n");
+    let text = entries.iter().map(ShopIssues::text).collect::<Vec<_>>().join("\n");
     println!("{text}");
     text
 }
