@@ -3,9 +3,7 @@
 //! A gateway never retries; the outbox does. What it must get right is the kind of failure, above
 //! all whether the ERP may have acted ([`Failure::Unknown`]).
 
-use std::future::Future;
-use std::pin::Pin;
-
+use async_trait::async_trait;
 use clap::{ArgMatches, Command};
 use model::body::Body;
 use model::json::{self, Json};
@@ -121,69 +119,67 @@ pub fn unsupported(message_type: MessageType) -> Failure {
     Failure::Rejected(format!("this kind of ERP does not support {}; do it there by hand", message_type.as_str()))
 }
 
-/// The boxed future of a call to a gateway.
-pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
-
 /// The connection to one tenant's ERP.
+#[async_trait]
 pub trait Gateway: Send + Sync {
     /// How an unknown outcome is resolved for this type of message.
     fn verification(&self, message_type: MessageType) -> Verification;
 
     /// Checks the connection and credentials without side effects, and describes the result. `now`
     /// is used for signatures.
-    fn ping(&self, now: Timestamp) -> Pending<'_, String>;
+    async fn ping(&self, now: Timestamp) -> Result<String, Failure>;
 
     /// The ambiguities in the ERP's master data that an operator has to resolve, each with the
     /// options that do so.
-    fn choices(&self) -> Pending<'_, Vec<String>> {
-        Box::pin(async { Ok(Vec::new()) })
+    async fn choices(&self) -> Result<Vec<String>, Failure> {
+        Ok(Vec::new())
     }
 
     /// What `source` can be mapped to: the taxes of its rate, or up to
     /// [`MAX_CANDIDATES`](mapping::MAX_CANDIDATES) products with `search` in their code or name.
-    fn candidates<'a>(&'a self, source: &'a Source, search: &'a str) -> Pending<'a, Vec<Candidate>> {
+    async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
         let _ = (source, search);
-        Box::pin(async { Ok(Vec::new()) })
+        Ok(Vec::new())
     }
 
     /// The page of an order in the ERP's web interface. `None` if the ERP does not show the order.
-    fn link<'a>(&'a self, reference: &'a str) -> Pending<'a, Option<Url>> {
+    async fn link(&self, reference: &str) -> Result<Option<Url>, Failure> {
         let _ = reference;
-        Box::pin(async { Ok(None) })
+        Ok(None)
     }
 
     /// Looks up the effect of a message. `None` means that the ERP does not show it yet or at all.
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>>;
+    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure>;
 
     /// Sends the message once. A cancellation that comes too late is rejected.
-    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt>;
+    async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure>;
 
     /// Moves the order to its target state in the ERP, unless the ERP does so itself. Returns the
     /// ERP's order number if this step assigns one.
-    fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
+    async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
         let _ = delivery;
-        Box::pin(async { Ok(None) })
+        Ok(None)
     }
 
     /// Lists one page of the orders that this service has created in the ERP from `since` on, in
     /// any state. `after` is the cursor from the previous page.
-    fn list<'a>(&'a self, since: Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
+    async fn list(&self, since: Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
         let _ = (since, after);
-        Box::pin(async { Ok(Listing::CannotList) })
+        Ok(Listing::CannotList)
     }
 
     /// Lists one page of our sales whose state or deliveries changed from `since` on. `after` is 0,
     /// or [`Changes::next`] of the previous page.
-    fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
+    async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
         let _ = (since, after);
-        Box::pin(async { Ok(Changes::default()) })
+        Ok(Changes::default())
     }
 
     /// Reads the stock figures of all products. Once an order is delivered, they must count it.
     /// `None` if the ERP cannot be read, and reports its figures through the API instead.
-    fn stock<'a>(&'a self, progress: Progress<'a>) -> Pending<'a, Option<Figures>> {
+    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
         let _ = progress;
-        Box::pin(async { Ok(None) })
+        Ok(None)
     }
 }
 

@@ -3,9 +3,9 @@
 //! A connector translates: it authenticates webhooks, turns a shop's order into a [`Snapshot`] and
 //! talks to the shop's API. What a snapshot leads to is decided by the inbox.
 
-use std::pin::Pin;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use chrono::NaiveDate;
 use model::money::Currency;
 use model::order::Order;
@@ -254,42 +254,43 @@ pub struct ApiAccess<'a> {
 }
 
 /// The result of a request to a shop's API.
-pub type ShopResult<'a, T> = Pin<Box<dyn Future<Output = Result<T, ShopError>> + Send + 'a>>;
+pub type ShopResult<T> = Result<T, ShopError>;
 
 /// The API of one shop. Orders are returned as payloads for [`ShopConnector::snapshot`].
+#[async_trait]
 pub trait ShopApi: Send + Sync {
     /// The latest time, not after `wanted`, from which [`ShopApi::changed_orders`] is reliable.
-    fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<'_, Timestamp>;
+    async fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<Timestamp>;
 
     /// One page of the orders modified after `since`, oldest change first. Pages start at 1.
-    fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<'_, Vec<String>>;
+    async fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<Vec<String>>;
 
     /// The stage of each of these orders (at most 100). Deleted orders are left out.
-    fn stages<'a>(&'a self, order_ids: &'a [String]) -> ShopResult<'a, Vec<(String, Stage)>>;
+    async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<(String, Stage)>>;
 
     /// The ids of the orders most recently deleted after `since`, as far as the shop can list them.
-    fn deleted_orders(&self, since: Timestamp) -> ShopResult<'_, Vec<String>>;
+    async fn deleted_orders(&self, since: Timestamp) -> ShopResult<Vec<String>>;
 
     /// The current state of one order, which may be a deletion. `None` if the shop cannot tell.
-    fn order<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<String>>;
+    async fn order(&self, order_id: &str) -> ShopResult<Option<String>>;
 
     /// The readable refunds of an order, with their lines and dates.
-    fn refunds<'a>(&'a self, order_id: &'a str, currency: Currency) -> ShopResult<'a, Vec<ShopRefund>>;
+    async fn refunds(&self, order_id: &str, currency: Currency) -> ShopResult<Vec<ShopRefund>>;
 
     /// When an order was purchased, which may be long after its checkout began.
-    fn purchased_at<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<Timestamp>>;
+    async fn purchased_at(&self, order_id: &str) -> ShopResult<Option<Timestamp>>;
 
     /// The shop's webhooks whose URL ends with `path`.
-    fn webhooks<'a>(&'a self, path: &'a str) -> ShopResult<'a, Vec<WebhookStatus>>;
+    async fn webhooks(&self, path: &str) -> ShopResult<Vec<WebhookStatus>>;
 
     /// The numbers of the orders created on `day` or later, oldest first.
-    fn order_numbers(&self, day: NaiveDate) -> ShopResult<'_, Vec<String>>;
+    async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>>;
 
     /// All products and variations, each once.
-    fn products<'a>(&'a self, progress: Progress<'a>) -> ShopResult<'a, Vec<Product>>;
+    async fn products(&self, progress: Progress<'_>) -> ShopResult<Vec<Product>>;
 
     /// Those of these products (at most 100) that still exist. They have one `parent`.
-    fn products_by_id<'a>(&'a self, parent: Option<i64>, ids: &'a [i64]) -> ShopResult<'a, Vec<Product>>;
+    async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>>;
 
     /// Adds a quantity to the stock of each `(id, delta)`, and returns their results in order. The
     /// products (at most 100) have one `parent`.
@@ -297,7 +298,7 @@ pub trait ShopApi: Send + Sync {
     /// # Errors
     /// After [`ShopErrorKind::Overloaded`] and [`ShopErrorKind::BadResponse`] any of the deltas may
     /// have been applied. They must never be sent again.
-    fn adjust_stock<'a>(&'a self, parent: Option<i64>, deltas: &'a [(i64, i64)]) -> ShopResult<'a, Vec<Adjusted>>;
+    async fn adjust_stock(&self, parent: Option<i64>, deltas: &[(i64, i64)]) -> ShopResult<Vec<Adjusted>>;
 }
 
 /// A webhook as it is configured in the shop.

@@ -4,12 +4,11 @@
 //! request returns the existing record. Every attempt is therefore the same: look up, create,
 //! compare, confirm. Reads and the customer come first, so a failure there has created no order.
 
+use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command};
 use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
-use connector::erp::{
-    Capabilities, Changes, Driver, Gateway, MessageType, Outgoing, Pending, Verification, comparison, value,
-};
+use connector::erp::{Capabilities, Changes, Driver, Gateway, MessageType, Outgoing, Verification, comparison, value};
 use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
@@ -345,6 +344,7 @@ fn html(text: &str) -> String {
     escaped.lines().collect::<Vec<_>>().join("<br>")
 }
 
+#[async_trait]
 impl Gateway for Odoo {
     fn verification(&self, message_type: MessageType) -> Verification {
         match message_type {
@@ -360,66 +360,62 @@ impl Gateway for Odoo {
         }
     }
 
-    fn ping(&self, now: Timestamp) -> Pending<'_, String> {
-        Box::pin(async move { self.session(now).check_connection().await })
+    async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
+        self.session(now).check_connection().await
     }
 
-    fn choices(&self) -> Pending<'_, Vec<String>> {
-        Box::pin(async { self.undated_session().advice().await })
+    async fn choices(&self) -> Result<Vec<String>, Failure> {
+        self.undated_session().advice().await
     }
 
-    fn candidates<'a>(&'a self, source: &'a Source, search: &'a str) -> Pending<'a, Vec<Candidate>> {
-        Box::pin(catalogue::candidates(&self.api, source, search))
+    async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
+        catalogue::candidates(&self.api, source, search).await
     }
 
-    fn link<'a>(&'a self, reference: &'a str) -> Pending<'a, Option<Url>> {
-        Box::pin(async { self.undated_session().id_of(reference).await?.map(|id| self.api.page(SALE, id)).transpose() })
+    async fn link(&self, reference: &str) -> Result<Option<Url>, Failure> {
+        self.undated_session().id_of(reference).await?.map(|id| self.api.page(SALE, id)).transpose()
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
-        Box::pin(async {
-            let session = self.session(delivery.now);
-            match delivery.message_type {
-                MessageType::OrderCreated | MessageType::OrderReplaced => {
-                    session.find_order(delivery, &delivery.order()?).await
-                }
-                MessageType::PaymentReceived => session.find_payment(delivery).await,
-                MessageType::RefundCreated => session.find_refund(delivery).await,
-                MessageType::OrderCancelled => session.find_cancel(&delivery.reference).await,
-                // Sending them again skips the steps that are done.
-                MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
+    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let session = self.session(delivery.now);
+        match delivery.message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => {
+                session.find_order(delivery, &delivery.order()?).await
             }
-        })
+            MessageType::PaymentReceived => session.find_payment(delivery).await,
+            MessageType::RefundCreated => session.find_refund(delivery).await,
+            MessageType::OrderCancelled => session.find_cancel(&delivery.reference).await,
+            // Sending them again skips the steps that are done.
+            MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
+        }
     }
 
-    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(async {
-            let session = self.session(delivery.now);
-            match delivery.message_type {
-                MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
-                MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
-                MessageType::OrderReopened => session.reopen(delivery).await,
-                MessageType::OrderAmended => session.amend(delivery).await,
-                MessageType::RefundWithdrawn => session.withdraw_refund(delivery).await,
-                MessageType::PaymentReceived => {
-                    // Before the payment, so that finding the payment proves both.
-                    session.release_hold(delivery).await?;
-                    session.pay(delivery).await
-                }
-                MessageType::RefundCreated => session.refund(delivery).await,
+    async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        let session = self.session(delivery.now);
+        match delivery.message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
+            MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
+            MessageType::OrderReopened => session.reopen(delivery).await,
+            MessageType::OrderAmended => session.amend(delivery).await,
+            MessageType::RefundWithdrawn => session.withdraw_refund(delivery).await,
+            MessageType::PaymentReceived => {
+                // Before the payment, so that finding the payment proves both.
+                session.release_hold(delivery).await?;
+                session.pay(delivery).await
             }
-        })
+            MessageType::RefundCreated => session.refund(delivery).await,
+        }
     }
 
-    fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
-        Box::pin(async move { self.session(since).changes(since, after).await })
+    async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
+        self.session(since).changes(since, after).await
     }
 
-    fn stock<'a>(&'a self, progress: Progress<'a>) -> Pending<'a, Option<Figures>> {
-        Box::pin(async move { self.undated_session().stock(progress).await.map(Some) })
+    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
+        self.undated_session().stock(progress).await.map(Some)
     }
 
-    fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
-        Box::pin(async { self.session(delivery.now).advance(delivery).await })
+    async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
+        self.session(delivery.now).advance(delivery).await
     }
 }

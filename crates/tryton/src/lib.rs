@@ -8,12 +8,13 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command};
 use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
 use connector::erp::payment::{Entry, entry};
 use connector::erp::{
-    Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Pending, Verification, tax, unsupported,
+    Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Verification, tax, unsupported,
 };
 use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
@@ -323,6 +324,7 @@ fn cancelled(sale: &Json) -> Failure {
     Failure::Conflict(format!("the sale {} was cancelled in the ERP", sale::name(sale).unwrap_or_default()))
 }
 
+#[async_trait]
 impl Gateway for Tryton {
     fn verification(&self, message_type: MessageType) -> Verification {
         match message_type {
@@ -338,95 +340,85 @@ impl Gateway for Tryton {
         }
     }
 
-    fn ping(&self, now: Timestamp) -> Pending<'_, String> {
+    async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
         let _ = now;
-        Box::pin(self.check_connection())
+        self.check_connection().await
     }
 
-    fn choices(&self) -> Pending<'_, Vec<String>> {
-        Box::pin(async {
-            let session = self.session(None).await?;
-            Ok(tax::choices(&session.fetcher().taxes().await?, &self.options.sales.taxes))
-        })
+    async fn choices(&self) -> Result<Vec<String>, Failure> {
+        let session = self.session(None).await?;
+        Ok(tax::choices(&session.fetcher().taxes().await?, &self.options.sales.taxes))
     }
 
-    fn candidates<'a>(&'a self, source: &'a Source, search: &'a str) -> Pending<'a, Vec<Candidate>> {
-        Box::pin(async move { self.session(None).await?.fetcher().candidates(source, search).await })
+    async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
+        self.session(None).await?.fetcher().candidates(source, search).await
     }
 
-    fn link<'a>(&'a self, reference: &'a str) -> Pending<'a, Option<Url>> {
-        Box::pin(async {
-            let sale = self.session(None).await?.find(reference).await?;
-            Ok(sale.and_then(|sale| self.rest.web_page(SALE, value::id(&sale, &["id"])?)))
-        })
+    async fn link(&self, reference: &str) -> Result<Option<Url>, Failure> {
+        let sale = self.session(None).await?.find(reference).await?;
+        Ok(sale.and_then(|sale| self.rest.web_page(SALE, value::id(&sale, &["id"])?)))
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
-        Box::pin(async {
-            let session = self.session(Some(delivery.now)).await?;
-            match delivery.message_type {
-                MessageType::OrderCreated | MessageType::OrderReplaced => {
-                    session.find_order(&delivery.reference, &delivery.order()?).await
-                }
-                MessageType::PaymentReceived => session.find_payment(delivery).await,
-                MessageType::RefundCreated => session.find_refund(delivery).await,
-                MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
-                MessageType::OrderCancelled => {
-                    let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
-                    Ok(sale.map(|_| Receipt::CANCELLED_BEFORE))
-                }
+    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let session = self.session(Some(delivery.now)).await?;
+        match delivery.message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => {
+                session.find_order(&delivery.reference, &delivery.order()?).await
             }
-        })
-    }
-
-    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(async {
-            // Before the payment, so that finding the payment proves both.
-            if delivery.message_type == MessageType::PaymentReceived && delivery.releases_hold() {
-                self.session(Some(delivery.now)).await?.release_hold(delivery).await?;
+            MessageType::PaymentReceived => session.find_payment(delivery).await,
+            MessageType::RefundCreated => session.find_refund(delivery).await,
+            MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
+            MessageType::OrderCancelled => {
+                let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
+                Ok(sale.map(|_| Receipt::CANCELLED_BEFORE))
             }
-            if delivery.message_type == MessageType::PaymentReceived
-                && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
-            {
-                return Ok(Receipt::created(None));
-            }
-            let session = self.session(Some(delivery.now)).await?;
-            let result = match delivery.message_type {
-                MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
-                MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
-                MessageType::PaymentReceived => session.pay(delivery).await,
-                MessageType::RefundCreated => session.refund(delivery).await,
-                MessageType::OrderReopened => session.reopen(delivery).await,
-                other @ (MessageType::OrderAmended | MessageType::RefundWithdrawn) => Err(unsupported(other)),
-            };
-            match result {
-                Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(receipt)),
-                Ok(receipt) => Ok(receipt),
-                Err(failure) => Err(self.verify_rejection(failure).await),
-            }
-        })
+        }
     }
 
-    fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
-        Box::pin(async move { self.session(None).await?.changes(since, after).await })
+    async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        // Before the payment, so that finding the payment proves both.
+        if delivery.message_type == MessageType::PaymentReceived && delivery.releases_hold() {
+            self.session(Some(delivery.now)).await?.release_hold(delivery).await?;
+        }
+        if delivery.message_type == MessageType::PaymentReceived
+            && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
+        {
+            return Ok(Receipt::created(None));
+        }
+        let session = self.session(Some(delivery.now)).await?;
+        let result = match delivery.message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
+            MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
+            MessageType::PaymentReceived => session.pay(delivery).await,
+            MessageType::RefundCreated => session.refund(delivery).await,
+            MessageType::OrderReopened => session.reopen(delivery).await,
+            other @ (MessageType::OrderAmended | MessageType::RefundWithdrawn) => Err(unsupported(other)),
+        };
+        match result {
+            Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(receipt)),
+            Ok(receipt) => Ok(receipt),
+            Err(failure) => Err(self.verify_rejection(failure).await),
+        }
     }
 
-    fn stock<'a>(&'a self, progress: Progress<'a>) -> Pending<'a, Option<Figures>> {
-        Box::pin(async move { self.session(None).await?.stock(progress).await.map(Some) })
+    async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
+        self.session(None).await?.changes(since, after).await
     }
 
-    fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
-        Box::pin(async {
-            let order = delivery.order()?;
-            let session = self.session(Some(delivery.now)).await?;
-            session
-                .advance(&delivery.reference, &order, delivery.number)
-                .or_else(|failure| self.verify_rejection(failure).map(Err))
-                .await
-        })
+    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
+        self.session(None).await?.stock(progress).await.map(Some)
     }
 
-    fn list<'a>(&'a self, since: Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
-        Box::pin(async move { self.session(None).await?.list(since, after).await })
+    async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
+        let order = delivery.order()?;
+        let session = self.session(Some(delivery.now)).await?;
+        session
+            .advance(&delivery.reference, &order, delivery.number)
+            .or_else(|failure| self.verify_rejection(failure).map(Err))
+            .await
+    }
+
+    async fn list(&self, since: Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
+        self.session(None).await?.list(since, after).await
     }
 }

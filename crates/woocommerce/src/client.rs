@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use chrono::NaiveDate;
 use connector::Failure;
 use connector::http::{Client, Response, retry_after};
@@ -108,136 +109,115 @@ impl RestClient {
     }
 }
 
+#[async_trait]
 impl ShopApi for RestClient {
-    fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<'_, Timestamp> {
-        Box::pin(async move {
-            // The shop's time zone matters only while some zone changes its clocks.
-            if api::safe_cursor(wanted, None) == wanted {
-                return Ok(wanted);
-            }
-            Ok(api::safe_cursor(wanted, self.get(api::ZONE, api::zone).await.ok().as_ref()))
-        })
+    async fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<Timestamp> {
+        // The shop's time zone matters only while some zone changes its clocks.
+        if api::safe_cursor(wanted, None) == wanted {
+            return Ok(wanted);
+        }
+        Ok(api::safe_cursor(wanted, self.get(api::ZONE, api::zone).await.ok().as_ref()))
     }
 
-    fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<'_, Vec<String>> {
-        Box::pin(async move { self.get(&api::changes(since, page_size, page), api::orders).await })
+    async fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<Vec<String>> {
+        self.get(&api::changes(since, page_size, page), api::orders).await
     }
 
-    fn stages<'a>(&'a self, order_ids: &'a [String]) -> ShopResult<'a, Vec<(String, Stage)>> {
-        Box::pin(async move {
-            let statuses = self.get(&api::statuses_of(order_ids), api::statuses).await?;
-            Ok(statuses.into_iter().map(|(id, status)| (id, self.settings.stage_of(&status))).collect())
-        })
+    async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<(String, Stage)>> {
+        let statuses = self.get(&api::statuses_of(order_ids), api::statuses).await?;
+        Ok(statuses.into_iter().map(|(id, status)| (id, self.settings.stage_of(&status))).collect())
     }
 
-    fn deleted_orders(&self, since: Timestamp) -> ShopResult<'_, Vec<String>> {
-        Box::pin(async move {
-            let listed = self.get(&api::trashed(since), api::statuses).await?;
-            Ok(listed.into_iter().filter(|(_, status)| status == "trash").map(|(id, _)| id).collect())
-        })
+    async fn deleted_orders(&self, since: Timestamp) -> ShopResult<Vec<String>> {
+        let listed = self.get(&api::trashed(since), api::statuses).await?;
+        Ok(listed.into_iter().filter(|(_, status)| status == "trash").map(|(id, _)| id).collect())
     }
 
-    fn order<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<String>> {
-        Box::pin(async move {
-            if let Some(order) = self.find_order(order_id).await? {
-                return Ok(Some(order));
-            }
-            // A shop whose database is failing says of every order that it does not exist.
-            if self.get(api::ANY, api::statuses).await?.is_empty() {
-                return Ok(None);
-            }
-            // It may have recovered between the two requests.
-            let order = self.find_order(order_id).await?;
-            Ok(Some(order.unwrap_or_else(|| json!({ "id": order_id }).to_string())))
-        })
+    async fn order(&self, order_id: &str) -> ShopResult<Option<String>> {
+        if let Some(order) = self.find_order(order_id).await? {
+            return Ok(Some(order));
+        }
+        // A shop whose database is failing says of every order that it does not exist.
+        if self.get(api::ANY, api::statuses).await?.is_empty() {
+            return Ok(None);
+        }
+        // It may have recovered between the two requests.
+        let order = self.find_order(order_id).await?;
+        Ok(Some(order.unwrap_or_else(|| json!({ "id": order_id }).to_string())))
     }
 
-    fn refunds<'a>(&'a self, order_id: &'a str, currency: Currency) -> ShopResult<'a, Vec<ShopRefund>> {
-        Box::pin(async move {
-            let parse = |body: &str| {
-                let listed = api::read(body)?;
-                Some(listed.as_array()?.iter().filter_map(|listed| refund::parse(listed, currency)).collect())
-            };
-            self.get(&api::refunds(order_id), parse).await
-        })
+    async fn refunds(&self, order_id: &str, currency: Currency) -> ShopResult<Vec<ShopRefund>> {
+        let parse = |body: &str| {
+            let listed = api::read(body)?;
+            Some(listed.as_array()?.iter().filter_map(|listed| refund::parse(listed, currency)).collect())
+        };
+        self.get(&api::refunds(order_id), parse).await
     }
 
-    fn purchased_at<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<Timestamp>> {
+    async fn purchased_at(&self, order_id: &str) -> ShopResult<Option<Timestamp>> {
         // WooCommerce writes an order's first note when it is purchased.
         let parse = |body: &str| api::read(body).as_ref().and_then(Json::as_array).map(api::first_note);
-        Box::pin(async move { self.get(&api::notes(order_id), parse).await })
+        self.get(&api::notes(order_id), parse).await
     }
 
-    fn webhooks<'a>(&'a self, path: &'a str) -> ShopResult<'a, Vec<WebhookStatus>> {
-        Box::pin(async move {
-            let webhooks = self.get(api::WEBHOOKS, |body| api::webhooks(body, path)).await?;
-            let describe =
-                |(topic, status): (String, String)| WebhookStatus { active: status == "active", topic, status };
-            Ok(webhooks.into_iter().map(describe).collect())
-        })
+    async fn webhooks(&self, path: &str) -> ShopResult<Vec<WebhookStatus>> {
+        let webhooks = self.get(api::WEBHOOKS, |body| api::webhooks(body, path)).await?;
+        let describe = |(topic, status): (String, String)| WebhookStatus { active: status == "active", topic, status };
+        Ok(webhooks.into_iter().map(describe).collect())
     }
 
-    fn order_numbers(&self, day: NaiveDate) -> ShopResult<'_, Vec<String>> {
-        Box::pin(async move {
-            let mut numbers = Vec::new();
-            for page in 1..=MAX_PAGES {
-                let found = self.get(&api::from_day(day, page), api::numbers).await?;
-                let is_last = found.len() < 100 || found.last() == numbers.last();
-                numbers.extend(found);
-                if is_last {
-                    break;
+    async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>> {
+        let mut numbers = Vec::new();
+        for page in 1..=MAX_PAGES {
+            let found = self.get(&api::from_day(day, page), api::numbers).await?;
+            let is_last = found.len() < 100 || found.last() == numbers.last();
+            numbers.extend(found);
+            if is_last {
+                break;
+            }
+        }
+        Ok(numbers)
+    }
+
+    async fn products(&self, progress: Progress<'_>) -> ShopResult<Vec<Product>> {
+        let mut catalogue = BTreeMap::new();
+        self.list_products(&stock::collection(None), &mut catalogue, progress).await?;
+        let parents: Vec<i64> = catalogue.iter().filter(|(_, listed)| listed.is_variable).map(|(id, _)| *id).collect();
+        if parents.is_empty() {
+            return Ok(stock::products(catalogue));
+        }
+        match self.list_products(stock::ALL_VARIATIONS, &mut catalogue, progress).await {
+            // An older shop responds with 404, and takes one request for each product.
+            Err(error) if error.kind == ShopErrorKind::BadResponse => {
+                for parent in parents {
+                    self.list_products(&stock::collection(Some(parent)), &mut catalogue, progress).await?;
                 }
             }
-            Ok(numbers)
-        })
+            listed => listed?,
+        }
+        Ok(stock::products(catalogue))
     }
 
-    fn products<'a>(&'a self, progress: Progress<'a>) -> ShopResult<'a, Vec<Product>> {
-        Box::pin(async move {
-            let mut catalogue = BTreeMap::new();
-            self.list_products(&stock::collection(None), &mut catalogue, progress).await?;
-            let parents: Vec<i64> =
-                catalogue.iter().filter(|(_, listed)| listed.is_variable).map(|(id, _)| *id).collect();
-            if parents.is_empty() {
-                return Ok(stock::products(catalogue));
+    async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>> {
+        let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
+        let path = stock::listing(&stock::collection(parent), &format!("include={}", ids.join(",")));
+        let listed = self.get(&path, |body| stock::parse(body, &self.settings)).await?;
+        Ok(listed.into_iter().map(|listed| listed.product).collect())
+    }
+
+    async fn adjust_stock(&self, parent: Option<i64>, deltas: &[(i64, i64)]) -> ShopResult<Vec<Adjusted>> {
+        let path = format!("{}/batch", stock::collection(parent));
+        let (url, response) = self.send(&path, Some(stock::batch(deltas))).await?;
+        check_status(&url, &response).map_err(|error| match error.kind {
+            ShopErrorKind::Denied => ShopError { message: NO_WRITE_ACCESS.to_owned(), ..error },
+            // The usual advice promises a retry.
+            ShopErrorKind::Overloaded => {
+                let (status, quote) = (response.status, quote(&response.body));
+                ShopError { message: format!("the shop responds with the status {status}{quote}"), ..error }
             }
-            match self.list_products(stock::ALL_VARIATIONS, &mut catalogue, progress).await {
-                // An older shop responds with 404, and takes one request for each product.
-                Err(error) if error.kind == ShopErrorKind::BadResponse => {
-                    for parent in parents {
-                        self.list_products(&stock::collection(Some(parent)), &mut catalogue, progress).await?;
-                    }
-                }
-                listed => listed?,
-            }
-            Ok(stock::products(catalogue))
-        })
-    }
-
-    fn products_by_id<'a>(&'a self, parent: Option<i64>, ids: &'a [i64]) -> ShopResult<'a, Vec<Product>> {
-        Box::pin(async move {
-            let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
-            let path = stock::listing(&stock::collection(parent), &format!("include={}", ids.join(",")));
-            let listed = self.get(&path, |body| stock::parse(body, &self.settings)).await?;
-            Ok(listed.into_iter().map(|listed| listed.product).collect())
-        })
-    }
-
-    fn adjust_stock<'a>(&'a self, parent: Option<i64>, deltas: &'a [(i64, i64)]) -> ShopResult<'a, Vec<Adjusted>> {
-        Box::pin(async move {
-            let path = format!("{}/batch", stock::collection(parent));
-            let (url, response) = self.send(&path, Some(stock::batch(deltas))).await?;
-            check_status(&url, &response).map_err(|error| match error.kind {
-                ShopErrorKind::Denied => ShopError { message: NO_WRITE_ACCESS.to_owned(), ..error },
-                // The usual advice promises a retry.
-                ShopErrorKind::Overloaded => {
-                    let (status, quote) = (response.status, quote(&response.body));
-                    ShopError { message: format!("the shop responds with the status {status}{quote}"), ..error }
-                }
-                _ => error,
-            })?;
-            stock::adjusted(&response.body, deltas).ok_or_else(|| unexpected_body(&response.body))
-        })
+            _ => error,
+        })?;
+        stock::adjusted(&response.body, deltas).ok_or_else(|| unexpected_body(&response.body))
     }
 }
 

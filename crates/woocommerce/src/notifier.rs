@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use connector::erp::{Gateway, MessageType, Outgoing, Pending, Verification};
+use async_trait::async_trait;
+use connector::erp::{Gateway, MessageType, Outgoing, Verification};
 use connector::http::{Client, nothing_changed, retry_after};
 use connector::outcome::shortened;
 use connector::{Access, Failure, Receipt, Settings};
@@ -39,37 +40,32 @@ pub(super) struct Notifier {
     heading: String,
 }
 
+#[async_trait]
 impl Gateway for Notifier {
     fn verification(&self, _: MessageType) -> Verification {
         // PHP goes on with a request whose client has disconnected.
         Verification::LookupAndWait
     }
 
-    fn ping(&self, now: Timestamp) -> Pending<'_, String> {
-        Box::pin(async move {
-            self.get(&api::statuses_of(&["0".to_owned()]), now).await?;
-            Ok("the shop accepts the key".to_owned())
-        })
+    async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
+        self.get(&api::statuses_of(&["0".to_owned()]), now).await?;
+        Ok("the shop accepts the key".to_owned())
     }
 
-    fn find<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
-        Box::pin(async move {
-            let (_, writes) = self.missing_writes(message).await?;
-            Ok(writes.is_empty().then(|| Receipt::already_there(None)))
-        })
+    async fn find(&self, message: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let (_, writes) = self.missing_writes(message).await?;
+        Ok(writes.is_empty().then(|| Receipt::already_there(None)))
     }
 
-    fn send<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(self.write_missing(message))
+    async fn send(&self, message: &Outgoing) -> Result<Receipt, Failure> {
+        self.write_missing(message).await
     }
 
-    fn advance<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Option<String>> {
-        Box::pin(async move {
-            if message.document.text("fulfilment") == Some("shipped") {
-                self.complete(message).await?;
-            }
-            Ok(None)
-        })
+    async fn advance(&self, message: &Outgoing) -> Result<Option<String>, Failure> {
+        if message.document.text("fulfilment") == Some("shipped") {
+            self.complete(message).await?;
+        }
+        Ok(None)
     }
 }
 
@@ -191,7 +187,7 @@ impl Notifier {
         let mut response = self.key.send(&self.client, (sent_as, url.clone(), body.clone()), MAX_RESPONSE).await?;
         if matches!(response.status, 400 | 404) && response.body.contains(api::NO_ORDER) && path != api::ANY {
             // A shop whose database is failing says of every order that it does not exist.
-            let any_order: Pending<'_, Json> = self.any_order(now);
+            let any_order = Box::pin(self.get(api::ANY, now));
             if any_order.await?.as_array().is_none_or(<[Json]>::is_empty) {
                 let detail = "the shop shows no order at all".to_owned();
                 return Err(Failure::Unavailable { detail, retry_after: None });
@@ -220,11 +216,6 @@ impl Notifier {
             }
             _ => Err(Failure::Unknown(detail())),
         }
-    }
-
-    /// Boxed, because it recurses into [`Notifier::request`].
-    fn any_order(&self, now: Timestamp) -> Pending<'_, Json> {
-        Box::pin(self.get(api::ANY, now))
     }
 }
 

@@ -3,9 +3,8 @@
 use std::process::Output;
 use std::sync::{Arc, Mutex};
 
-use order_service::connectors::{
-    Failure, Gateway, Listed, Listing, MessageType, Outgoing, Pending, Receipt, Verification,
-};
+use async_trait::async_trait;
+use order_service::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification};
 use order_service::db::{self, Pool};
 use order_service::workers::reconcile::{Difference, Event, Finding, Reconciler, Summary};
 use serde_json::{Value, json};
@@ -44,32 +43,33 @@ struct ListingErp {
     page: usize,
 }
 
+#[async_trait]
 impl Gateway for ListingErp {
     fn verification(&self, _: MessageType) -> Verification {
         Verification::LookupThenSend
     }
 
-    fn ping(&self, _: db::Timestamp) -> Pending<'_, String> {
-        Box::pin(async { Ok("it is there".to_owned()) })
+    async fn ping(&self, _: db::Timestamp) -> Result<String, Failure> {
+        Ok("it is there".to_owned())
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
+    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let orders = self.orders.lock().expect("no test panics over it");
         let found = orders.iter().find(|listed| listed.reference == delivery.reference);
         let found = found.map(|listed| Receipt::already_there(listed.erp_reference.clone()));
-        Box::pin(async move { Ok(found) })
+        Ok(found)
     }
 
-    fn send<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(async { Err(Failure::Rejected("a comparison tells nothing".to_owned())) })
+    async fn send(&self, _: &Outgoing) -> Result<Receipt, Failure> {
+        Err(Failure::Rejected("a comparison tells nothing".to_owned()))
     }
 
-    fn list<'a>(&'a self, _: db::Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
+    async fn list(&self, _: db::Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
         let begin: usize = after.map_or(0, |after| after.parse().expect("it is what the page before named"));
         let orders = self.orders.lock().expect("no test panics over it");
         let end = (begin + self.page).min(orders.len());
         let (page, next) = (orders[begin..end].to_vec(), (end < orders.len()).then(|| end.to_string()));
-        Box::pin(async move { Ok(Listing::Page { orders: page, next }) })
+        Ok(Listing::Page { orders: page, next })
     }
 }
 

@@ -1,9 +1,10 @@
 //! The kind `none`, for a tenant without an ERP. Its commands enqueue no messages, and those that
 //! were already waiting end here without being sent.
 
+use async_trait::async_trait;
 use model::time::Timestamp;
 
-use super::{Access, Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
+use super::{Access, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification};
 use crate::Settings;
 
 /// The connection kind of a tenant without an ERP. Without any connection, messages wait instead.
@@ -28,20 +29,21 @@ impl Driver for NoErpDriver {
 
 struct NoErp;
 
+#[async_trait]
 impl Gateway for NoErp {
     fn verification(&self, _: MessageType) -> Verification {
         Verification::Manual
     }
 
-    fn ping(&self, _: Timestamp) -> Pending<'_, String> {
-        Box::pin(async { Ok("this tenant is configured without an ERP; its orders are not exported".to_owned()) })
+    async fn ping(&self, _: Timestamp) -> Result<String, Failure> {
+        Ok("this tenant is configured without an ERP; its orders are not exported".to_owned())
     }
 
-    fn find<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
-        Box::pin(async { Ok(None) })
+    async fn find(&self, _: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        Ok(None)
     }
 
-    fn send<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(async { Err(Failure::NoDestination) })
+    async fn send(&self, _: &Outgoing) -> Result<Receipt, Failure> {
+        Err(Failure::NoDestination)
     }
 }

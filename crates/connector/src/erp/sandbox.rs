@@ -5,12 +5,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use model::body::Body;
 use model::order::Order;
 use model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::{Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
+use super::{Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification};
 use crate::Settings;
 
 /// The connection kind.
@@ -154,31 +155,30 @@ fn number_of(delivery: &Outgoing) -> String {
     format!("SANDBOX-{}", digest[..8].to_uppercase())
 }
 
+#[async_trait]
 impl Gateway for Sandbox {
     fn verification(&self, message_type: MessageType) -> Verification {
         if message_type.is_export() { Verification::LookupThenSend } else { Verification::Resend }
     }
 
-    fn ping(&self, now: Timestamp) -> Pending<'_, String> {
+    async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
         let _ = now;
-        Box::pin(async { Ok("the sandbox is built in and always available".to_owned()) })
+        Ok("the sandbox is built in and always available".to_owned())
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
-        Box::pin(async { Ok(self.known(delivery)) })
+    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        Ok(self.known(delivery))
     }
 
-    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(async {
-            match delivery.message_type {
-                MessageType::OrderCreated | MessageType::OrderReplaced => self.create_order(delivery).await,
-                MessageType::OrderCancelled => Ok(self.cancel(delivery)),
-                MessageType::OrderReopened => Ok(Receipt::created(self.store(delivery).erp_reference)),
-                MessageType::OrderAmended
-                | MessageType::PaymentReceived
-                | MessageType::RefundCreated
-                | MessageType::RefundWithdrawn => Ok(Receipt::created(None)),
-            }
-        })
+    async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        match delivery.message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => self.create_order(delivery).await,
+            MessageType::OrderCancelled => Ok(self.cancel(delivery)),
+            MessageType::OrderReopened => Ok(Receipt::created(self.store(delivery).erp_reference)),
+            MessageType::OrderAmended
+            | MessageType::PaymentReceived
+            | MessageType::RefundCreated
+            | MessageType::RefundWithdrawn => Ok(Receipt::created(None)),
+        }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command, ValueEnum};
 use model::json;
 use model::time::Timestamp;
@@ -11,7 +12,7 @@ use url::Url;
 
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
-use super::{Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification, unsupported};
+use super::{Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification, unsupported};
 use crate::http::{Client, Request, Response, retry_after};
 use crate::outcome::shortened;
 use crate::{Access, Settings};
@@ -238,6 +239,7 @@ fn reason(response: &Response) -> String {
     if text.is_empty() { String::new() } else { format!(": {}", shortened(text)) }
 }
 
+#[async_trait]
 impl Gateway for Webhook {
     fn verification(&self, message_type: MessageType) -> Verification {
         match (self.unknown_outcome, message_type) {
@@ -251,35 +253,33 @@ impl Gateway for Webhook {
         }
     }
 
-    fn ping(&self, now: Timestamp) -> Pending<'_, String> {
-        Box::pin(async move {
-            let request = self.lookup_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
-            let response = self.client.send(request).await?;
-            let (status, looks_up) = (response.status, self.unknown_outcome == UnknownOutcome::Lookup);
-            let wrong = |text: &str| Err(Failure::Misconfigured(format!("the ERP returned {status}: {text}")));
-            match status {
-                401 | 403 => wrong(&format!("the secret was rejected; check {UNAUTHORIZED_HINT}")),
-                300..=399 => wrong("redirects are not followed; set the URL to the redirect's target"),
-                500..=599 => wrong("server error; check its log"),
-                // A receiver without lookups may serve its own "not found" page.
-                _ if response.is_html() && (looks_up || status < 300) => wrong(
-                    "got an HTML page instead of an API response; check for a login or a firewall in front of the ERP. \
-                     Apache needs 'AllowEncodedSlashes NoDecode'",
-                ),
-                200 | 404 | 408 | 425 | 429 => Ok(reachable(status)),
-                _ if looks_up => {
-                    wrong("a lookup must return 200 or 404; otherwise set --unknown-outcome to resend or hold")
-                }
-                _ => Ok(reachable(status)),
+    async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
+        let request = self.lookup_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
+        let response = self.client.send(request).await?;
+        let (status, looks_up) = (response.status, self.unknown_outcome == UnknownOutcome::Lookup);
+        let wrong = |text: &str| Err(Failure::Misconfigured(format!("the ERP returned {status}: {text}")));
+        match status {
+            401 | 403 => wrong(&format!("the secret was rejected; check {UNAUTHORIZED_HINT}")),
+            300..=399 => wrong("redirects are not followed; set the URL to the redirect's target"),
+            500..=599 => wrong("server error; check its log"),
+            // A receiver without lookups may serve its own "not found" page.
+            _ if response.is_html() && (looks_up || status < 300) => wrong(
+                "got an HTML page instead of an API response; check for a login or a firewall in front of the ERP. \
+                 Apache needs 'AllowEncodedSlashes NoDecode'",
+            ),
+            200 | 404 | 408 | 425 | 429 => Ok(reachable(status)),
+            _ if looks_up => {
+                wrong("a lookup must return 200 or 404; otherwise set --unknown-outcome to resend or hold")
             }
-        })
+            _ => Ok(reachable(status)),
+        }
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
-        Box::pin(self.lookup_order(delivery))
+    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        self.lookup_order(delivery).await
     }
 
-    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(self.deliver(delivery))
+    async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        self.deliver(delivery).await
     }
 }

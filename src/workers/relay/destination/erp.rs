@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use crate::connectors::http::response_timeout;
-use crate::connectors::{Gateway, Gateways, MessageType, Outgoing, Pending, Verification};
+use crate::connectors::{Gateway, Gateways, MessageType, Outgoing, Verification};
 use crate::outbox::Leased;
 use crate::store::connection::Connection;
 use crate::store::connection::deadline::{await_response, work_until};
@@ -61,6 +61,6 @@ impl Transport for ToErp {
 }
 
 /// A gateway that hangs despite its own timeout must not outlive the lease.
-async fn with_deadline<T>(deadline: Instant, request: Pending<'_, T>) -> Result<T, Failure> {
+async fn with_deadline<T>(deadline: Instant, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     work_until(deadline, request).await.unwrap_or_else(|| Err(response_timeout()))
 }
