@@ -5,6 +5,7 @@ use std::time::Duration;
 pub use connector::erp::*;
 pub use connector::http::{self, require_root_certificates, retry_after};
 use connector::shop::ShopConnector;
+pub use connector::shop::ShopMessage;
 pub use connector::{Access, Failure, Receipt};
 use connector::{Secrets, Settings};
 pub use smtp::{Email, KINDS, Mailer, Mailers, SANDBOX, SMTP, Sender};

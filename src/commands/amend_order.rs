@@ -11,12 +11,11 @@ use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::Body;
 use crate::commands::precondition::Precondition;
-use crate::connectors::{self, MessageType};
+use crate::connectors::{self, Notice};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
-use crate::json::Json;
 use crate::order::lifecycle;
 use crate::outbox;
 use crate::problem::{Code, Problem};
@@ -61,13 +60,10 @@ impl Command for AmendOrder {
         let has_refunded_goods =
             ledger.has_refunded_goods() || lifecycle::has_pending_withdrawal(tx.db, tenant_id, &row)?;
         let held = row.held && self.order.waits_for_payment();
-        let content = [
-            ("order", &self.order.to_json()),
-            ("previous", &previous.to_json()),
-            ("hasRefundedGoods", &Json::Bool(has_refunded_goods)),
-            ("releasesHold", &Json::Bool(row.held && !held)),
-        ];
-        let has_message = outbox::enqueue_notice(tx.db, cause(tx), MessageType::OrderAmended, &row, &content)?;
+        let releases_hold = row.held && !held;
+        let notice =
+            Notice::OrderAmended { order: &self.order, previous: &previous, has_refunded_goods, releases_hold };
+        let has_message = outbox::enqueue_notice(tx.db, cause(tx), &row, notice)?;
         order::replace(tx.db, &row, &new_order(tx, &row.order_id, &self.order))?;
         // An order of virtual products may have goods now. If not, the next poll finishes it again.
         let has_new_lines = self.order.items.len() > previous.items.len();

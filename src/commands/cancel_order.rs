@@ -6,13 +6,12 @@ use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
 use crate::body::{Body, Text};
-use crate::connectors::MessageType;
+use crate::connectors::Notice;
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::order::lifecycle;
 use crate::outbox;
 use crate::problem::{Code, Problem};
@@ -75,10 +74,8 @@ impl Command for CancelOrder {
                 return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
             }
         }
-        let reason = self.reason.clone().map(Json::Text);
-        let content = reason.as_ref().map(|reason| ("reason", reason));
-        let is_queued = !withdraw(tx, &order)?
-            && outbox::enqueue_notice(tx.db, cause(tx), MessageType::OrderCancelled, &order, content.as_slice())?;
+        let notice = Notice::OrderCancelled { reason: self.reason.as_deref() };
+        let is_queued = !withdraw(tx, &order)? && outbox::enqueue_notice(tx.db, cause(tx), &order, notice)?;
         if is_queued && order.paid_amount != "0" {
             // A payment queued ahead of the cancellation may be in a long backoff.
             outbox::make_next_due(

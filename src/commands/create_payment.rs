@@ -6,12 +6,11 @@ use rust_decimal::Decimal;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::Body;
-use crate::connectors::MessageType;
+use crate::connectors::Notice;
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::money::{exact, sum};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
@@ -140,15 +139,8 @@ impl CreatePayment {
         payment_id: &str,
         releases_hold: bool,
     ) -> Result<bool, DbError> {
-        let mut payment = vec![("paymentId".into(), payment_id.into())];
-        payment.extend(self.0.to_json().fields_except("orderId"));
-        let payment = Json::Object(payment);
         let whole = releases_hold.then(|| order::whole(tx.db, &tx.request.tenant_id, order)).transpose()?;
-        let whole = whole.map(|whole| whole.to_json());
-        let mut content = vec![("payment", &payment)];
-        if let Some(whole) = &whole {
-            content.extend([("releasesHold", &Json::Bool(true)), ("order", whole)]);
-        }
-        outbox::enqueue_notice(tx.db, cause(tx), MessageType::PaymentReceived, order, &content)
+        let notice = Notice::PaymentReceived { payment_id, payment: &self.0, released_order: whole.as_ref() };
+        outbox::enqueue_notice(tx.db, cause(tx), order, notice)
     }
 }

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Violations, code};
-use crate::connectors::MessageType;
+use crate::connectors::{Notice, RefundNotice};
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -70,16 +70,9 @@ impl Command for CreateRefund {
         };
         refund::insert(tx.db, row)?;
         self.update_order(tx, &order, &known, refunded)?;
-        let mut payload = vec![("refundId".into(), refund_id.as_str().into())];
-        payload.extend(self.0.to_json().fields_except("refundId"));
-        let has_message = outbox::enqueue_refund(
-            tx.db,
-            cause(tx),
-            MessageType::RefundCreated,
-            &order,
-            &Json::Object(payload),
-            &earlier,
-        )?;
+        let whole = order::whole(tx.db, &tx.request.tenant_id, &order)?;
+        let notice = RefundNotice { refund_id: &refund_id, refund: &self.0, earlier: &earlier, order: &whole };
+        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, Notice::RefundCreated(notice))?;
         Ok(CommandOutput {
             status: 201,
             state: "refunded",
@@ -165,9 +158,8 @@ impl CreateRefund {
         Err(Problem { links, ..problem }.into())
     }
 
-    /// The earlier refunds, without their reasons, which may hold personal data. Rejects this
-    /// refund if the order has reached its limits.
-    fn earlier(&self, order: &OrderRow, known: &[RefundRow]) -> Result<Json, CommandError> {
+    /// The earlier refunds. Rejects this refund if the order has reached its limits.
+    fn earlier(&self, order: &OrderRow, known: &[RefundRow]) -> Result<Vec<Refund>, CommandError> {
         let earlier = refund::read(known)?;
         let lines: usize = earlier.iter().chain([&self.0]).map(|refund| refund.items.len()).sum();
         if earlier.len() >= MAX_REFUNDS || lines > MAX_REFUNDED_LINES {
@@ -176,7 +168,7 @@ impl CreateRefund {
             );
             return Err(Problem::about_order(Code::RefundTooHigh, detail, &order.order_id).into());
         }
-        Ok(Json::Array(earlier.into_iter().map(|refund| Refund { reason: None, ..refund }.to_json()).collect()))
+        Ok(earlier)
     }
 
     fn reject_other_currency(&self, order: &OrderRow) -> Result<(), CommandError> {

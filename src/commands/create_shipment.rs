@@ -2,11 +2,11 @@
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
+use crate::connectors::ShopMessage;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::order::lifecycle;
-use crate::outbox::Kind;
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::{self, Change, Fulfilment, OrderRow};
 use crate::store::refund;
@@ -57,8 +57,8 @@ impl Command for CreateShipment {
         shipment::insert(tx.db, row)?;
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
         order::change(tx.db, tenant_id, &order, &change, tx.now)?;
-        let content = [("fulfilment", &fulfilment.as_str().into()), ("shipment", &shipment.to_json())];
-        let has_message = lifecycle::notify_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        let message = ShopMessage::Shipped { fulfilment: fulfilment.into(), shipment };
+        let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
         Ok(CommandOutput { has_message, ..output(201, shipment_id, order.order_id) })
     }
 }

@@ -8,11 +8,11 @@ use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::{Body, Nothing};
+use crate::connectors::ShopMessage;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::order::lifecycle;
-use crate::outbox::Kind;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Change, Fulfilment, Status};
 
@@ -46,8 +46,7 @@ impl Command for FulfilOrder {
         check_message_limit(tx, &order)?;
         let change = Change { fulfilment: Some(Fulfilment::Shipped), ..Change::default() };
         order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
-        let content = [("fulfilment", &Fulfilment::Shipped.as_str().into())];
-        let has_message = lifecycle::notify_shop(tx.db, cause(tx), Kind::Fulfilled, &order, &content)?;
+        let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &ShopMessage::Fulfilled)?;
         Ok(order_output(order.order_id, order.status, has_message))
     }
 }

@@ -3,12 +3,11 @@
 use super::create_shipment::output;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::Body;
+use crate::connectors::ShopMessage;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::order::lifecycle;
-use crate::outbox::Kind;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Change};
 use crate::store::shipment::{self, Shipment, Tracking};
@@ -56,9 +55,8 @@ impl Command for PutShipment {
         let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
         let replaced =
             before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
-        let content =
-            [("shipment", &after.to_json()), ("replacedTrackingNumber", &replaced.map_or(Json::Null, Json::Text))];
-        let has_message = lifecycle::notify_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        let message = ShopMessage::TrackingChanged { shipment: after, replaced_tracking_number: replaced };
+        let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
         Ok(CommandOutput { has_message, ..output(200, self.shipment_id, order.order_id) })
     }
 }

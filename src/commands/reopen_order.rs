@@ -8,12 +8,11 @@ use model::order::id::ORDER_ID;
 use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::{Body, Nothing};
-use crate::connectors::{self, MessageType};
+use crate::connectors::{self, MessageType, Notice};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::{IssueCode, of_erp};
-use crate::json::Json;
 use crate::order::lifecycle;
 use crate::outbox;
 use crate::problem::{Code, Problem};
@@ -55,8 +54,8 @@ impl Command for ReopenOrder {
                 outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, &row.order_id, &order)?,
             )
         } else {
-            let content = [("order", &order.to_json()), ("held", &Json::Bool(row.held))];
-            (Status::Confirmed, outbox::enqueue_notice(tx.db, cause(tx), MessageType::OrderReopened, &row, &content)?)
+            let notice = Notice::OrderReopened { order: &order, held: row.held };
+            (Status::Confirmed, outbox::enqueue_notice(tx.db, cause(tx), &row, notice)?)
         };
         let change = Change {
             status: Some(status),

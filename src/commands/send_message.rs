@@ -63,7 +63,7 @@ impl Command for SendMessage {
         let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&content));
         let facts = Facts { order_id: &order.order_id, order: &content, paid_amount: &order.paid_amount };
         let mail = mail(&recipient, template::fill(self.0.template, locale, facts)?);
-        let message_id = outbox::enqueue_mail(tx.db, cause(tx), &order, &mail)?;
+        let message_id = outbox::enqueue_mail(tx.db, cause(tx), &order, mail)?;
         let row = Message {
             tenant_id: tx.request.tenant_id.clone(),
             message_id: message_id.clone(),

@@ -7,12 +7,11 @@ use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::body::{Body, Text};
-use crate::connectors::{self, MessageType};
+use crate::connectors::{self, Notice, RefundNotice};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
-use crate::json::Json;
 use crate::order::lifecycle;
 use crate::outbox;
 use crate::problem::{Code, Problem};
@@ -73,12 +72,10 @@ impl Command for WithdrawRefund {
         order::change(tx.db, tenant_id, &order, &change, tx.now)?;
         of_erp::review_money(tx.db, tenant_id, &order.order_id)?;
 
-        let mut payload = vec![("refundId".into(), row.refund_id.as_str().into())];
-        payload.extend(withdrawn.to_json().fields_except("reason"));
-        let others = refund::read(&rows)?.into_iter().map(|other| Refund { reason: None, ..other }.to_json());
-        let (payload, others) = (Json::Object(payload), Json::Array(others.collect()));
-        let has_message =
-            outbox::enqueue_refund(tx.db, cause(tx), MessageType::RefundWithdrawn, &order, &payload, &others)?;
+        let others = refund::read(&rows)?;
+        let whole = order::whole(tx.db, tenant_id, &order)?;
+        let notice = RefundNotice { refund_id: &row.refund_id, refund: &withdrawn, earlier: &others, order: &whole };
+        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, Notice::RefundWithdrawn(notice))?;
         Ok(order_output(order.order_id, order.status, has_message))
     }
 }

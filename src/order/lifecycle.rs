@@ -4,41 +4,33 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
-use model::order::{Order, diff};
+use model::order::diff;
 
-use crate::body::Body;
-use crate::connectors::MessageType;
+use crate::connectors::{Content, MessageType, ShopMessage};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Issue, IssueCode, of_erp};
-use crate::json::{self, Json};
-use crate::on_db;
 use crate::outbox::{Cause, Kind, State, cause, enqueue_shop_notification};
 use crate::store::connection::{self, Destination, NO_ERP};
 use crate::store::order::OrderRow;
 use crate::store::shop;
+use crate::{json, on_db};
 
 /// How long a resent order waits for its fetch from the shop.
 const FETCH_HEAD_START: Duration = Duration::from_secs(15);
 
 /// Notifies the shop that sold the order. Returns `false` and writes nothing if the shop has no
 /// connection, or has reused the order's id for another order.
-pub fn notify_shop(
-    db: &mut Db,
-    cause: Cause<'_>,
-    kind: Kind,
-    order: &OrderRow,
-    content: &[(&str, &Json)],
-) -> Result<bool, DbError> {
+pub fn notify_shop(db: &mut Db, cause: Cause<'_>, order: &OrderRow, message: &ShopMessage) -> Result<bool, DbError> {
     let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
     if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP)
         || issues::exists_for(db, cause.tenant_id, order, IssueCode::OrderIdReused)?
     {
         return Ok(false);
     }
-    enqueue_shop_notification(db, cause, shop, kind, order, content)?;
+    enqueue_shop_notification(db, cause, shop, order, message)?;
     Ok(true)
 }
 
@@ -46,8 +38,8 @@ pub fn notify_shop(
 /// issue if the order is paid, and notifies the shop. Returns whether a message was queued.
 pub fn announce_cancellation(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
     of_erp::review_money(db, cause.tenant_id, &order.order_id)?;
-    let content = [("fulfilment", &order.fulfilment.as_str().into())];
-    notify_shop(db, cause, Kind::CancelledAtErp, order, &content)
+    let message = ShopMessage::Cancelled { fulfilment: order.fulfilment.into() };
+    notify_shop(db, cause, order, &message)
 }
 
 /// Withdraws the pending notification of a cancellation, which would cancel a reopened order in the
@@ -126,9 +118,9 @@ pub(crate) fn report_rejected_change(
 ) -> Result<(), DbError> {
     let payload: String =
         on_db!(&mut *db, conn => outbox::table.find((tenant_id, message_id)).select(outbox::payload).first(conn))?;
-    let payload = json::parse(payload.as_bytes()).ok();
-    let version = |name: &str| Order::read(payload.as_ref()?.get(name)?);
-    let changes = version("previous").zip(version("order")).map(|(old, new)| diff::between(&old, &new));
+    let content = json::parse(payload.as_bytes()).ok().map(|payload| Content::read(&payload));
+    let versions = content.and_then(|content| content.previous.zip(content.order));
+    let changes = versions.map(|(old, new)| diff::between(&old, &new));
     let issue = Issue::new(IssueCode::ChangeRejected).subject(message_id).changes(&changes.unwrap_or_default());
     of_erp::set(db, tenant_id, order, &[], &[issue.detail(reason)])
 }

@@ -9,8 +9,7 @@ use diesel::sql_types::Bool;
 use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
-use crate::body::Body;
-use crate::connectors::MessageType;
+use crate::connectors::{self, MessageType, Notice, ShopMessage};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
 use crate::idempotency::tx::Tx;
@@ -18,7 +17,7 @@ use crate::idempotency::{RequestContext, Retention, operation};
 use crate::json::Json;
 use crate::on_db;
 use crate::store::connection::Destination;
-use crate::store::order::{self, FIRST_VERSION, OrderRow, Status, reference};
+use crate::store::order::{FIRST_VERSION, OrderRow, Status, reference};
 use crate::telemetry::trace::traceparent;
 
 /// The command that causes a message.
@@ -43,24 +42,19 @@ pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
     Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
 }
 
-/// Enqueues a message to the ERP behind the order's earlier ones. `content` adds fields to the
-/// payload. Returns `false` and writes nothing if no ERP gets this order.
-pub fn enqueue_notice(
-    db: &mut Db,
-    cause: Cause<'_>,
-    message_type: MessageType,
-    order: &OrderRow,
-    content: &[(&str, &Json)],
-) -> Result<bool, DbError> {
+/// Enqueues a message to the ERP behind the order's earlier ones. Returns `false` and writes
+/// nothing if no ERP gets this order.
+pub fn enqueue_notice(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: Notice<'_>) -> Result<bool, DbError> {
     let is_wanted = goes_to_erp(db, cause, order)?;
     if is_wanted {
+        let message_type = notice.message_type();
         let to = if message_type.is_refund() { Destination::Refunds } else { Destination::Erp };
         append(
             db,
             cause,
             (Kind::Erp(message_type), to),
             (&order.order_id, &order.reference, order.version + 1),
-            content,
+            &notice.fields(),
         )?;
     }
     Ok(is_wanted)
@@ -74,26 +68,12 @@ fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, 
 
 /// Enqueues a refund or its withdrawal, which waits until the ERP has the order. Returns `false`
 /// and writes nothing if no ERP has the order or will get it.
-pub fn enqueue_refund(
-    db: &mut Db,
-    cause: Cause<'_>,
-    message_type: MessageType,
-    order: &OrderRow,
-    refund: &Json,
-    earlier: &Json,
-) -> Result<bool, DbError> {
+pub fn enqueue_refund(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: Notice<'_>) -> Result<bool, DbError> {
     let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.has_open_rejection();
     if is_over && !was_exported(db, cause.tenant_id, order)? {
         return Ok(false);
     }
-    let whole = order::whole(db, cause.tenant_id, order)?.to_json();
-    enqueue_notice(
-        db,
-        cause,
-        message_type,
-        order,
-        &[("refund", refund), ("earlierRefunds", earlier), ("order", &whole)],
-    )
+    enqueue_notice(db, cause, order, notice)
 }
 
 /// Whether an order that has since been cancelled or rejected ever reached the ERP.
@@ -126,7 +106,7 @@ pub fn has_open_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<b
 }
 
 /// Enqueues a mail to the order's customer behind the earlier ones. Returns the message id.
-pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, DbError> {
+pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: Json) -> Result<String, DbError> {
     append(
         db,
         cause,
@@ -141,12 +121,15 @@ pub fn enqueue_shop_notification(
     db: &mut Db,
     cause: Cause<'_>,
     shop: Destination,
-    kind: Kind,
     order: &OrderRow,
-    content: &[(&str, &Json)],
+    message: &ShopMessage,
 ) -> Result<(), DbError> {
-    let external_id = order.external_order_id.as_deref().map_or(Json::Null, Json::from);
-    let content = [&[("externalOrderId", &external_id)], content].concat();
+    let kind = match message {
+        ShopMessage::Shipped { .. } | ShopMessage::TrackingChanged { .. } => Kind::Shipped,
+        ShopMessage::Fulfilled => Kind::Fulfilled,
+        ShopMessage::Cancelled { .. } => Kind::CancelledAtErp,
+    };
+    let content = message.fields(order.external_order_id.as_deref());
     append(db, cause, (kind, shop), (&order.order_id, &order.reference, order.version + 1), &content)?;
     Ok(())
 }
@@ -169,7 +152,7 @@ pub fn enqueue_order(
         cause,
         (Kind::Erp(message_type), Destination::Erp),
         (order_id, &reference, FIRST_VERSION),
-        &[("order", &order.to_json())],
+        &connectors::message::export(order),
     )?;
     Ok(true)
 }
@@ -200,7 +183,7 @@ fn append(
     cause: Cause<'_>,
     (kind, destination): (Kind, Destination),
     (order_id, reference, position): (&str, &str, i64),
-    content: &[(&str, &Json)],
+    content: &[(&str, Json)],
 ) -> Result<String, DbError> {
     let message_id = new_message_id();
     let row = NewMessage {
@@ -235,7 +218,7 @@ pub fn payload(
     order_id: &str,
     reference: &str,
     occurred_at: db::Timestamp,
-    content: &[(&str, &Json)],
+    content: &[(&str, Json)],
 ) -> String {
     let [kind, reference, order_id] = [kind.as_str(), reference, order_id].map(Json::from);
     let occurred_at = db::rfc3339(occurred_at);

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use connector::http::{Client, Request};
+use connector::http::{Client, Peer, Request};
 use connector::outcome::{FailureKind, shortened};
 
 use crate::config::{Config, Secrets};
@@ -134,8 +134,8 @@ impl Notifier {
         let request = Request::new("POST", self.client.check(url.trim())?)
             .header("content-type", "application/json")
             .body(serde_json::json!({ "text": text }).to_string());
-        let response = self.client.send(request).await.map_err(|failure| {
-            let detail = failure.to_string().replace("the ERP", "the webhook");
+        let response = self.client.with_peer(Peer::Chat).send(request).await.map_err(|failure| {
+            let detail = failure.to_string();
             if failure.kind() == FailureKind::NotSent {
                 Failure::NotDelivered(detail)
             } else {

@@ -5,8 +5,7 @@
 
 use async_trait::async_trait;
 use clap::{ArgMatches, Command};
-use model::body::Body;
-use model::json::{self, Json};
+use model::json;
 use model::order::Order;
 use model::time::Timestamp;
 use url::Url;
@@ -19,6 +18,7 @@ pub mod comparison;
 pub mod line_taxes;
 mod listing;
 pub mod mapping;
+pub mod message;
 pub mod none;
 pub mod options;
 pub mod payment;
@@ -36,6 +36,7 @@ pub mod webhook;
 pub use changes::{ChangedSale, Changes};
 pub use listing::{Listed, Listing};
 use mapping::{Candidate, Source};
+pub use message::{Content, Notice, RefundNotice};
 pub use sale_options::Target;
 
 /// One kind of ERP: declares its `erp set` options and opens gateways. A driver lives as long as
@@ -192,17 +193,15 @@ model::token_enum! {
         OrderReplaced = "order.replaced",
         /// The order was cancelled.
         OrderCancelled = "order.cancelled",
-        /// A cancelled order is to be delivered after all. The payload includes the order, and
-        /// `held` if it still waits for its payment.
+        /// A cancelled order is to be delivered after all.
         OrderReopened = "order.reopened",
-        /// The order changed after its export. The payload has `order` and `previous`.
+        /// The order changed after its export.
         OrderAmended = "order.amended",
         /// The order was paid in full or in part.
         PaymentReceived = "payment.received",
-        /// The order was refunded in full or in part. The payload includes the order.
+        /// The order was refunded in full or in part.
         RefundCreated = "refund.created",
-        /// The shop deleted a refund. The payload is that of the refund, with the remaining ones as
-        /// `earlierRefunds`.
+        /// The shop deleted a refund.
         RefundWithdrawn = "refund.withdrawn",
     }
 }
@@ -255,7 +254,7 @@ pub struct Outgoing {
     /// The bytes that are sent, the same in every attempt.
     pub payload: String,
     /// The payload, parsed.
-    pub document: Json,
+    pub content: Content,
     /// The number of this attempt, from 1.
     pub number: i32,
     /// The earlier attempts that counted against the retry budget. Probes during an outage do not.
@@ -282,7 +281,7 @@ impl Outgoing {
             message_type: message_type.ok_or_else(|| unreadable("has an unknown type"))?,
             reference: document.text("reference").ok_or_else(|| unreadable("has no reference"))?.to_owned(),
             payload: payload.to_owned(),
-            document,
+            content: Content::read(&document),
             number,
             spent: 0,
             now,
@@ -295,33 +294,11 @@ impl Outgoing {
     /// may still be running: both would take even longer.
     #[must_use]
     pub fn verification(&self, gateway: &dyn Gateway) -> Verification {
-        let lines = self.document.get("order").and_then(|order| order.get("items")).and_then(Json::as_array);
+        let is_long = self.content.order.as_ref().is_some_and(|order| order.items.len() >= MANY_LINES);
         match gateway.verification(self.message_type) {
-            Verification::LookupThenSend if lines.is_some_and(|lines| lines.len() >= MANY_LINES) => {
-                Verification::LookupAndWait
-            }
+            Verification::LookupThenSend if is_long => Verification::LookupAndWait,
             other => other,
         }
-    }
-
-    /// Whether a reopened order still waits for its payment.
-    #[must_use]
-    pub fn is_held(&self) -> bool {
-        self.document.get("held").and_then(Json::as_bool) == Some(true)
-    }
-
-    /// Whether goods of the order were refunded, so that its sale may have lower quantities. Only
-    /// an amendment and the lookup of `erp reconcile` say so.
-    #[must_use]
-    pub fn has_refunded_goods(&self) -> bool {
-        self.document.get("hasRefundedGoods").and_then(Json::as_bool) == Some(true)
-    }
-
-    /// Whether this payment or amendment ends the order's wait for its payment. The payload then
-    /// includes the order.
-    #[must_use]
-    pub fn releases_hold(&self) -> bool {
-        self.document.get("releasesHold").and_then(Json::as_bool) == Some(true)
     }
 
     /// The order in the payload, with its taxes [restated](line_taxes::restated) for an ERP.
@@ -329,7 +306,7 @@ impl Outgoing {
     /// # Errors
     /// [`Failure::Conflict`] if there is none.
     pub fn order(&self) -> Result<Order, Failure> {
-        let order = self.document.get("order").and_then(Order::read).map(line_taxes::restated);
+        let order = self.content.order.clone().map(line_taxes::restated);
         order.ok_or_else(|| Failure::Conflict("the stored message has no readable order".to_owned()))
     }
 }

@@ -95,12 +95,25 @@ impl Request {
     }
 }
 
+model::token_enum! {
+    /// Whom a [`Client`] talks to, as the texts of its failures name it.
+    pub enum Peer {
+        /// An ERP's API or webhook.
+        Erp = "the ERP",
+        /// A shop's API or webhook.
+        Shop = "the shop",
+        /// The incoming webhook of the operators' chat.
+        Chat = "the webhook",
+    }
+}
+
 /// The HTTP client. Cheap to clone.
 #[derive(Clone)]
 pub struct Client {
     tls: TlsConnector,
     timeout: Duration,
     allow_private: bool,
+    peer: Peer,
 }
 
 impl Client {
@@ -112,7 +125,17 @@ impl Client {
     pub fn new(timeout: Duration, allow_private: bool) -> Client {
         let mut tls = socket::tls_config().expect("the system has root certificates; if not, install ca-certificates");
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Client { tls: Arc::new(tls).into(), timeout, allow_private }
+        Client { tls: Arc::new(tls).into(), timeout, allow_private, peer: Peer::Erp }
+    }
+
+    /// The same client for another peer. A new client talks to an ERP.
+    #[must_use]
+    pub fn with_peer(&self, peer: Peer) -> Client {
+        Client { peer, ..self.clone() }
+    }
+
+    pub(crate) fn peer(&self) -> Peer {
+        self.peer
     }
 
     /// Parses a configured URL and validates its scheme and host, without resolving it.
@@ -143,10 +166,11 @@ impl Client {
         } else {
             timeout_at(deadline.into(), response).await
         };
-        response.unwrap_or_else(|_| Err(response_timeout()))
+        response.unwrap_or_else(|_| Err(response_timeout(self.peer)))
     }
 
     async fn connect_and_send(&self, request: Request, deadline: Instant) -> Result<Response, Failure> {
+        let peer = self.peer;
         let Request { url, mut head, body, max_response, .. } = request;
         if let Some(traceparent) = traceparent::current() {
             head = head.header("traceparent", traceparent);
@@ -162,25 +186,25 @@ impl Client {
         let host = address::host(&url, self.allow_private)?;
         let port = url.port_or_known_default().unwrap_or_default();
         let socket = timeout_at(connect_by, Socket::connect(&host, port, self.allow_private, deadline)).await;
-        let mut socket = socket.map_err(|_| not_connected())??.ok_or_else(not_connected)?;
+        let mut socket = socket.map_err(|_| not_connected(peer))??.ok_or_else(|| not_connected(peer))?;
         let stream: Box<dyn Stream + '_> = if url.scheme() == "http" {
             Box::new(&mut socket)
         } else {
-            let name = ServerName::try_from(host).map_err(|reason| tls_rejected(&reason))?;
+            let name = ServerName::try_from(host).map_err(|reason| tls_rejected(peer, &reason))?;
             let handshake = timeout_at(connect_by, self.tls.connect(name, &mut socket)).await;
-            Box::new(handshake.map_err(|_| not_connected())?.map_err(|error| handshake_failure(&error))?)
+            Box::new(handshake.map_err(|_| not_connected(peer))?.map_err(|error| handshake_failure(peer, &error))?)
         };
         // After a freeze, a connection that is ready wins against a timer that has expired.
         if Instant::now() >= deadline {
-            return Err(not_connected());
+            return Err(not_connected(peer));
         }
 
         let response = exchange(stream, request, max_response).await;
         let response = response
-            .map_err(|_| Failure::Unknown("the connection closed before the ERP's response was complete".to_owned()))?;
+            .map_err(|_| Failure::Unknown(format!("the connection closed before {peer}'s response was complete")))?;
         if (200..300).contains(&response.status) {
             if socket.flushed_bytes() <= body_length {
-                return Err(Failure::Unknown("the ERP reported success without reading the whole request".to_owned()));
+                return Err(Failure::Unknown(format!("{peer} reported success without reading the whole request")));
             }
             // An orderly close lets the kernel deliver what it still holds.
             let _ = socket.shutdown().await;
@@ -227,24 +251,24 @@ async fn read_response(response: hyper::Response<Incoming>, limit: usize, starte
     Ok(Response { status, headers: head.headers, body, elapsed: started.elapsed() })
 }
 
-fn not_connected() -> Failure {
-    Failure::NotDelivered("could not connect to the ERP".to_owned())
+fn not_connected(peer: Peer) -> Failure {
+    Failure::NotDelivered(format!("could not connect to {peer}"))
 }
 
-fn tls_rejected(reason: &dyn Display) -> Failure {
-    Failure::Unreachable(format!("the TLS handshake with the ERP failed, or its certificate is invalid: {reason}"))
+fn tls_rejected(peer: Peer, reason: &dyn Display) -> Failure {
+    Failure::Unreachable(format!("the TLS handshake with {peer} failed, or its certificate is invalid: {reason}"))
 }
 
 /// A handshake that was merely interrupted carries no rustls error, and may succeed next time.
-fn handshake_failure(error: &std::io::Error) -> Failure {
+fn handshake_failure(peer: Peer, error: &std::io::Error) -> Failure {
     let reason = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    reason.map_or_else(not_connected, |reason| tls_rejected(reason))
+    reason.map_or_else(|| not_connected(peer), |reason| tls_rejected(peer, reason))
 }
 
 /// The failure of a request that timed out and may have arrived.
 #[must_use]
-pub fn response_timeout() -> Failure {
-    Failure::Unknown("the ERP did not respond in time".to_owned())
+pub fn response_timeout(peer: Peer) -> Failure {
+    Failure::Unknown(format!("{peer} did not respond in time"))
 }
 
 /// Turns "outcome unknown" into "not delivered", for a request that cannot have delivered the

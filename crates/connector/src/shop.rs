@@ -13,10 +13,13 @@ use model::time::Timestamp;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-use crate::erp::Gateway;
 use crate::http::Client;
 use crate::stock::{Adjusted, Product, Progress};
 use crate::{Access, Failure, Settings};
+
+mod message;
+
+pub use message::{Fulfilment, ShopGateway, ShopMessage, ShopOutgoing, Subject};
 
 /// A shop platform. Implementations are stateless.
 pub trait ShopConnector: Send + Sync {
@@ -70,11 +73,10 @@ pub trait ShopConnector: Send + Sync {
     fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError>;
 
     /// Builds the gateway that sends shipments and cancellations to a shop, without contacting it.
-    /// A shipment is a `MessageType::OrderCreated`: it is made once, and can be looked up.
     ///
     /// # Errors
     /// [`Failure::Misconfigured`], with a message that says what to change.
-    fn notifier(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure>;
+    fn notifier(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn ShopGateway>, Failure>;
 }
 
 /// An HTTP request from a shop.

@@ -7,7 +7,6 @@ use connector::erp::comparison::{self, Sale};
 use connector::erp::line_taxes::restated;
 use connector::erp::{Outgoing, value};
 use connector::{Failure, Receipt};
-use model::body::Body;
 use model::json::Json;
 use model::order::diff::{self, Difference, Field};
 use model::order::{Order, OrderLine};
@@ -51,8 +50,8 @@ struct LineWrites {
 impl Session<'_> {
     pub(super) async fn amend(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let unreadable = || Failure::Conflict("the stored message has no readable order".to_owned());
-        let version = |name| delivery.document.get(name).and_then(Order::read).ok_or_else(unreadable);
-        let (previous, order) = (version("previous")?, version("order")?);
+        let previous = delivery.content.previous.clone().ok_or_else(unreadable)?;
+        let order = delivery.content.order.clone().ok_or_else(unreadable)?;
         let mut changes = diff::between(&previous, &order);
         changes.retain(|change| change.field != Field::Sku);
         let sale_id = self.id_of(&delivery.reference).await?.ok_or_else(gone)?;
@@ -123,7 +122,7 @@ impl Session<'_> {
             None if state(&sale) == "cancel" => "the sale is cancelled".to_owned(),
             None if amendment.touches(&[Field::Product]) => "a line has another product or shipping method".to_owned(),
             // It is unknown whether the new quantities include them.
-            None if amendment.delivery.has_refunded_goods() && amendment.touches(LINE_FIELDS) => {
+            None if amendment.delivery.content.has_refunded_goods && amendment.touches(LINE_FIELDS) => {
                 "goods of the order have been refunded".to_owned()
             }
             None => return Ok(()),

@@ -47,7 +47,7 @@ impl Session<'_> {
     /// Confirms the quotation of a held order, if this message ends the hold. A cancelled sale
     /// stays cancelled.
     pub(super) async fn release_hold(&self, delivery: &Outgoing) -> Result<(), Failure> {
-        if !delivery.releases_hold() {
+        if !delivery.content.releases_hold {
             return Ok(());
         }
         let sale = self.find(&delivery.reference, FIELDS).await?.ok_or_else(gone)?;
@@ -69,6 +69,6 @@ impl Session<'_> {
                 return Err(not_visible());
             }
         }
-        Ok(Receipt::created(self.confirm((id, sale), delivery, delivery.is_held()).await?))
+        Ok(Receipt::created(self.confirm((id, sale), delivery, delivery.content.held).await?))
     }
 }

@@ -134,7 +134,7 @@ impl Session<'_> {
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
         }
-        if !delivery.has_refunded_goods() {
+        if !delivery.content.has_refunded_goods {
             sale::rounding(&sale, order)?;
         }
         Ok(Some(Receipt::already_there(sale::name(&sale))))

@@ -13,7 +13,6 @@ use connector::erp::text::{attributes, each_line};
 use model::json::Json;
 use model::money::Currency;
 use model::order::{Order, OrderLine};
-use model::time::from_rfc3339;
 use rust_decimal::Decimal;
 
 use super::api::Row;
@@ -69,7 +68,7 @@ impl Mapping<'_> {
             extensions: _,
         } = self.order;
         let seen = external_order_number.as_ref().or(external_order_id.as_ref());
-        let placed = placed_at.or_else(|| from_rfc3339(delivery.document.text("occurredAt")?));
+        let placed = placed_at.or(delivery.content.occurred_at);
         // Confirming overwrites the order date, so repeat it in the log note.
         let ordered = placed.map(|placed| format!("Ordered at: {} UTC", placed.format("%Y-%m-%d %H:%M")));
         let text = [instructions(self.order), ordered].into_iter().flatten().collect::<Vec<_>>().join("\n");

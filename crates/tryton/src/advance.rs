@@ -77,7 +77,7 @@ impl Session<'_> {
             let name = sale::name(&sale).unwrap_or_default();
             return Err(Failure::Rejected(format!("the ERP cannot reopen the sale {name}; enter a new one there")));
         }
-        let target = self.options.sales.target_of(delivery.is_held());
+        let target = self.options.sales.target_of(delivery.content.held);
         Ok(Receipt::created(self.advance_to(target, sale, &delivery.reference, delivery.number).await?))
     }
 

@@ -266,7 +266,7 @@ impl Session<'_> {
         let mapping = Mapping { order: &order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let code = party::code(&order, self.options.web_shop, &delivery.reference);
         let buyer = party::buyer(&self.rest, &order, &code, &catalogue.countries).await?;
-        let sale = mapping.sale(&delivery.reference, delivery.document.text("occurredAt"), &buyer)?;
+        let sale = mapping.sale(&delivery.reference, delivery.content.occurred_at, &buyer)?;
         match self.rest.create(SALE, &sale, FIELDS).await? {
             Reply::Done(sale) => {
                 sale::rounding(&sale, &order)?;
@@ -377,7 +377,7 @@ impl Gateway for Tryton {
 
     async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         // Before the payment, so that finding the payment proves both.
-        if delivery.message_type == MessageType::PaymentReceived && delivery.releases_hold() {
+        if delivery.message_type == MessageType::PaymentReceived && delivery.content.releases_hold {
             self.session(Some(delivery.now)).await?.release_hold(delivery).await?;
         }
         if delivery.message_type == MessageType::PaymentReceived

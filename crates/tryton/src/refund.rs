@@ -51,7 +51,7 @@ impl Session<'_> {
         };
         let catalogue = self.catalogue_for(order).await?;
         let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
-        let mut sale = mapping.sale(reference, delivery.document.text("occurredAt"), &buyer)?;
+        let mut sale = mapping.sale(reference, delivery.content.occurred_at, &buyer)?;
         if let Json::Object(fields) = &mut sale {
             fields.push(("origin".into(), Json::from(format!("{SALE},{origin}"))));
         }

@@ -11,7 +11,7 @@ use connector::erp::units::counts_pieces;
 use model::json::Json;
 use model::money::Currency;
 use model::order::{LineKind, Order, OrderLine};
-use model::time::from_rfc3339;
+use model::time::Timestamp;
 use rust_decimal::Decimal;
 
 use super::catalogue::{Catalogue, Product, Unit};
@@ -43,7 +43,7 @@ impl Mapping<'_> {
     /// The record of the sale. `placed` is the fallback for an order without `placedAt`.
     ///
     /// The order is destructured exhaustively, so that a new field forces a decision here.
-    pub(super) fn sale(&self, reference: &str, placed: Option<&str>, buyer: &Buyer) -> Result<Json, Failure> {
+    pub(super) fn sale(&self, reference: &str, placed: Option<Timestamp>, buyer: &Buyer) -> Result<Json, Failure> {
         let Order {
             external_order_id,
             external_order_number,
@@ -70,7 +70,7 @@ impl Mapping<'_> {
         let seen = external_order_number.as_deref().or(external_order_id.as_deref());
         let lines = self.lines()?;
         // The date in UTC, because the shop's time zone is not stored.
-        let day = placed_at.or_else(|| from_rfc3339(placed?)).map(|moment| moment.date());
+        let day = placed_at.or(placed).map(|moment| moment.date());
         Ok(Json::object([
             ("company", value::integer(self.shop.company)),
             ("party", value::integer(buyer.party)),

@@ -56,7 +56,7 @@ fn mapped(order: &Order) -> Result<Json, Failure> {
     let catalogue = catalogue();
     let mapping = Mapping { order, catalogue: &catalogue, options: &options, shop: &shop };
     let buyer = Buyer { party: 21, invoice_address: 22, shipment_address: 23 };
-    mapping.sale("web/1", Some("2026-03-01T23:59:59.000Z"), &buyer)
+    mapping.sale("web/1", model::time::from_rfc3339("2026-03-01T23:59:59.000Z"), &buyer)
 }
 
 const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"2026-1","placedAt":"2026-03-02T00:30:00+01:00",

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use chrono::NaiveDate;
 use connector::Failure;
-use connector::http::{Client, Response, retry_after};
+use connector::http::{Client, Peer, Response, retry_after};
 use connector::outcome::shortened;
 use connector::shop::{ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus};
 use connector::stock::{Adjusted, Product, Progress};
@@ -45,7 +45,7 @@ impl RestClient {
             )));
         };
         Ok(RestClient {
-            client: access.client.clone(),
+            client: access.client.with_peer(Peer::Shop),
             home: access.url.trim_end_matches('/').to_owned(),
             key,
             settings: Settings::parse(access.settings).map_err(misconfigured)?,
@@ -224,7 +224,7 @@ impl ShopApi for RestClient {
 fn transport_error(failure: &Failure) -> ShopError {
     let kind =
         if matches!(failure, Failure::Unknown(_)) { ShopErrorKind::Overloaded } else { ShopErrorKind::Unreachable };
-    ShopError { kind, message: failure.to_string().replace("the ERP", "the shop") }
+    ShopError { kind, message: failure.to_string() }
 }
 
 fn check_status(url: &Url, response: &Response) -> Result<(), ShopError> {

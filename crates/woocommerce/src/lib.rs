@@ -4,8 +4,9 @@
 //! sending, even when a visitor has only opened the checkout.
 
 use chrono::NaiveDate;
-use connector::erp::Gateway;
-use connector::shop::{ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, Snapshot, Topic, Webhook};
+use connector::shop::{
+    ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot, Topic, Webhook,
+};
 use connector::{Access, Failure};
 use rust_decimal::Decimal;
 
@@ -99,7 +100,7 @@ impl ShopConnector for WooCommerce {
         Ok(Box::new(client::RestClient::new(access)?))
     }
 
-    fn notifier(&self, settings: connector::Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
+    fn notifier(&self, settings: connector::Settings<'_>, access: &Access) -> Result<Box<dyn ShopGateway>, Failure> {
         Ok(Box::new(notifier::Notifier::new(settings, access)?))
     }
 }

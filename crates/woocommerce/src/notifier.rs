@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use connector::erp::{Gateway, MessageType, Outgoing, Verification};
-use connector::http::{Client, nothing_changed, retry_after};
+use connector::erp::Verification;
+use connector::http::{Client, Peer, nothing_changed, retry_after};
 use connector::outcome::shortened;
+use connector::shop::{Fulfilment, ShopGateway, ShopMessage, ShopOutgoing, Subject};
 use connector::{Access, Failure, Receipt, Settings};
-use model::body::Body;
 use model::json::Json;
-use model::shipment::Shipment;
 use model::time::Timestamp;
 use serde_json::{Value, json};
 
@@ -41,114 +40,27 @@ pub(super) struct Notifier {
 }
 
 #[async_trait]
-impl Gateway for Notifier {
-    fn verification(&self, _: MessageType) -> Verification {
+impl ShopGateway for Notifier {
+    fn verification(&self, _: Subject) -> Verification {
         // PHP goes on with a request whose client has disconnected.
         Verification::LookupAndWait
     }
 
-    async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
+    async fn ping(&self, now: Timestamp) -> Result<(), Failure> {
         self.get(&api::statuses_of(&["0".to_owned()]), now).await?;
-        Ok("the shop accepts the key".to_owned())
+        Ok(())
     }
 
-    async fn find(&self, message: &Outgoing) -> Result<Option<Receipt>, Failure> {
+    async fn find(&self, message: &ShopOutgoing) -> Result<Option<Receipt>, Failure> {
         let (_, writes) = self.missing_writes(message).await?;
         Ok(writes.is_empty().then(|| Receipt::already_there(None)))
     }
 
-    async fn send(&self, message: &Outgoing) -> Result<Receipt, Failure> {
+    async fn send(&self, message: &ShopOutgoing) -> Result<Receipt, Failure> {
         self.write_missing(message).await
     }
 
-    async fn advance(&self, message: &Outgoing) -> Result<Option<String>, Failure> {
-        if message.document.text("fulfilment") == Some("shipped") {
-            self.complete(message).await?;
-        }
-        Ok(None)
-    }
-}
-
-impl Notifier {
-    pub(super) fn new(settings: Settings<'_>, access: &Access) -> Result<Notifier, Failure> {
-        let options: Value = serde_json::from_str(settings.options).unwrap_or_default();
-        let (url, (name, key)) = access.of(settings)?;
-        let no_key = || Failure::Misconfigured(format!("{name} is not a WooCommerce API key: set it to ck_…:cs_…"));
-        Ok(Notifier {
-            client: access.client.clone(),
-            home: url.as_str().trim_end_matches('/').to_owned(),
-            key: ApiKey::parse(key).ok_or_else(no_key)?,
-            // Frozen: a retry recognises its earlier note by this text.
-            heading: options["note"].as_str().unwrap_or("Shipped").to_owned(),
-        })
-    }
-
-    /// Returns the base path, and the writes that the shop still needs for this message.
-    async fn missing_writes(&self, message: &Outgoing) -> Result<(String, Vec<Write>), Failure> {
-        let order_id = order_id(message)?;
-        if message.message_type == MessageType::OrderCancelled {
-            let path = api::one(order_id);
-            return match self.get(&path, message.now).await?.text("status") {
-                Some("cancelled" | "refunded" | "trash") => Ok((path, Vec::new())),
-                Some("completed") => {
-                    Err(Failure::Rejected("the shop has completed the order; cancel or refund it there".to_owned()))
-                }
-                _ if message.document.text("fulfilment") != Some("open") => Err(Failure::Rejected(
-                    "part of the order has already shipped; refund the rest in the shop".to_owned(),
-                )),
-                _ => Ok((path, vec![("POST", String::new(), Some(json!({ "status": "cancelled" })))])),
-            };
-        }
-        // An order that is finished without a new parcel only has to be completed.
-        let Some(shipment) = message.document.get("shipment") else { return Ok((api::one(order_id), Vec::new())) };
-        let unreadable = || Failure::Conflict("the stored message cannot be read".to_owned());
-        let shipment = Shipment::read(shipment).ok_or_else(unreadable)?;
-        let replaced = message.document.text("replacedTrackingNumber");
-        for list in ShownIn::fitting(&shipment, replaced) {
-            let path = list.path(order_id);
-            let Some(listed) = self.request("GET", &path, None, message.now).await.map_err(nothing_changed)? else {
-                continue;
-            };
-            if !matches!(list, ShownIn::Notes) && listed.to_string().len() > MAX_PARCELS {
-                return Err(Failure::Rejected(format!(
-                    "{path} of the shop is too long; enter the parcel there by hand"
-                )));
-            }
-            let listed = listed.get(WRAPPED_LIST).unwrap_or(&listed);
-            let listed =
-                listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is not a list")))?;
-            let writes = match list {
-                ShownIn::Fulfillments => Vec::from_iter(parcel::fulfillment(listed, &shipment)),
-                ShownIn::Trackings => parcel::trackings(listed, &shipment, replaced),
-                ShownIn::Notes => Vec::from_iter(parcel::note(listed, &shipment, &self.heading)),
-            };
-            return Ok((path, writes));
-        }
-        Err(not_woocommerce())
-    }
-
-    async fn write_missing(&self, message: &Outgoing) -> Result<Receipt, Failure> {
-        let (path, writes) = self.missing_writes(message).await?;
-        let receipt = if writes.is_empty() { Receipt::already_there(None) } else { Receipt::created(None) };
-        for (method, rest, body) in writes {
-            let written = self.request(method, &format!("{path}{rest}"), body, message.now).await?;
-            let written = written.ok_or_else(not_woocommerce)?;
-            if message.message_type == MessageType::OrderCancelled && written.text("status") != Some("cancelled") {
-                return Err(not_saved());
-            }
-            // Each plugin responds to a DELETE in its own way, and so does a firewall.
-            if !is_from_the_shop(&written)
-                && self.missing_writes(message).await?.1.iter().any(|write| write.0 == "DELETE")
-            {
-                return Err(Failure::NotDelivered(
-                    "the shop returned 200, but still shows the wrong tracking number".to_owned(),
-                ));
-            }
-        }
-        Ok(receipt)
-    }
-
-    async fn complete(&self, message: &Outgoing) -> Result<(), Failure> {
+    async fn complete(&self, message: &ShopOutgoing) -> Result<(), Failure> {
         let path = api::one(order_id(message)?);
         let order = self.get(&path, message.now).await?;
         if is_blank(&order) {
@@ -163,6 +75,82 @@ impl Notifier {
             }
         }
         Ok(())
+    }
+}
+
+impl Notifier {
+    pub(super) fn new(settings: Settings<'_>, access: &Access) -> Result<Notifier, Failure> {
+        let options: Value = serde_json::from_str(settings.options).unwrap_or_default();
+        let (url, (name, key)) = access.of(settings)?;
+        let no_key = || Failure::Misconfigured(format!("{name} is not a WooCommerce API key: set it to ck_…:cs_…"));
+        Ok(Notifier {
+            client: access.client.with_peer(Peer::Shop),
+            home: url.as_str().trim_end_matches('/').to_owned(),
+            key: ApiKey::parse(key).ok_or_else(no_key)?,
+            // Frozen: a retry recognises its earlier note by this text.
+            heading: options["note"].as_str().unwrap_or("Shipped").to_owned(),
+        })
+    }
+
+    /// Returns the base path, and the writes that the shop still needs for this message.
+    async fn missing_writes(&self, message: &ShopOutgoing) -> Result<(String, Vec<Write>), Failure> {
+        let order_id = order_id(message)?;
+        let (shipment, replaced) = match &message.content {
+            Some(ShopMessage::Shipped { shipment, .. }) => (shipment, None),
+            Some(ShopMessage::TrackingChanged { shipment, replaced_tracking_number }) => {
+                (shipment, replaced_tracking_number.as_deref())
+            }
+            // An order that is finished without a new parcel only has to be completed.
+            Some(ShopMessage::Fulfilled) => return Ok((api::one(order_id), Vec::new())),
+            Some(ShopMessage::Cancelled { fulfilment }) => {
+                let path = api::one(order_id);
+                let order = self.get(&path, message.now).await?;
+                return Ok((path, cancellation(&order, *fulfilment)?));
+            }
+            None => return Err(Failure::Conflict("the stored message cannot be read".to_owned())),
+        };
+        for list in ShownIn::fitting(shipment, replaced) {
+            let path = list.path(order_id);
+            let Some(listed) = self.request("GET", &path, None, message.now).await.map_err(nothing_changed)? else {
+                continue;
+            };
+            if !matches!(list, ShownIn::Notes) && listed.to_string().len() > MAX_PARCELS {
+                return Err(Failure::Rejected(format!(
+                    "{path} of the shop is too long; enter the parcel there by hand"
+                )));
+            }
+            let listed = listed.get(WRAPPED_LIST).unwrap_or(&listed);
+            let listed =
+                listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is not a list")))?;
+            let writes = match list {
+                ShownIn::Fulfillments => Vec::from_iter(parcel::fulfillment(listed, shipment)),
+                ShownIn::Trackings => parcel::trackings(listed, shipment, replaced),
+                ShownIn::Notes => Vec::from_iter(parcel::note(listed, shipment, &self.heading)),
+            };
+            return Ok((path, writes));
+        }
+        Err(not_woocommerce())
+    }
+
+    async fn write_missing(&self, message: &ShopOutgoing) -> Result<Receipt, Failure> {
+        let (path, writes) = self.missing_writes(message).await?;
+        let receipt = if writes.is_empty() { Receipt::already_there(None) } else { Receipt::created(None) };
+        for (method, rest, body) in writes {
+            let written = self.request(method, &format!("{path}{rest}"), body, message.now).await?;
+            let written = written.ok_or_else(not_woocommerce)?;
+            if message.subject == Subject::Cancellation && written.text("status") != Some("cancelled") {
+                return Err(not_saved());
+            }
+            // Each plugin responds to a DELETE in its own way, and so does a firewall.
+            if !is_from_the_shop(&written)
+                && self.missing_writes(message).await?.1.iter().any(|write| write.0 == "DELETE")
+            {
+                return Err(Failure::NotDelivered(
+                    "the shop returned 200, but still shows the wrong tracking number".to_owned(),
+                ));
+            }
+        }
+        Ok(receipt)
     }
 
     async fn get(&self, path: &str, now: Timestamp) -> Result<Json, Failure> {
@@ -219,6 +207,19 @@ impl Notifier {
     }
 }
 
+/// The writes that cancel the shop's order: none if it is cancelled already.
+fn cancellation(order: &Json, fulfilment: Fulfilment) -> Result<Vec<Write>, Failure> {
+    let rejected = |why: &str| Err(Failure::Rejected(why.to_owned()));
+    match order.text("status") {
+        Some("cancelled" | "refunded" | "trash") => Ok(Vec::new()),
+        Some("completed") => rejected("the shop has completed the order; cancel or refund it there"),
+        _ if fulfilment != Fulfilment::Open => {
+            rejected("part of the order has already shipped; refund the rest in the shop")
+        }
+        _ => Ok(vec![("POST", String::new(), Some(json!({ "status": "cancelled" })))]),
+    }
+}
+
 /// Whether this is a list or a record. A firewall may respond 200 with JSON of its own.
 fn is_from_the_shop(json: &Json) -> bool {
     json.as_array().is_some()
@@ -226,8 +227,8 @@ fn is_from_the_shop(json: &Json) -> bool {
 }
 
 /// The id becomes part of a path, and any client may have chosen it.
-fn order_id(message: &Outgoing) -> Result<&str, Failure> {
-    let id = message.document.text("externalOrderId").filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
+fn order_id(message: &ShopOutgoing) -> Result<&str, Failure> {
+    let id = message.external_order_id.as_deref().filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
     id.ok_or_else(|| Failure::Rejected("the externalOrderId of the order is not a WooCommerce order id".to_owned()))
 }
 

@@ -1,5 +1,7 @@
 //! The states of an order.
 
+use connector::shop;
+
 use crate::text_enum;
 
 text_enum! {
@@ -27,6 +29,16 @@ text_enum! {
         Partly = "partly",
         /// Nothing is left to ship.
         Shipped = "shipped",
+    }
+}
+
+impl From<Fulfilment> for shop::Fulfilment {
+    fn from(stored: Fulfilment) -> shop::Fulfilment {
+        match stored {
+            Fulfilment::Open => shop::Fulfilment::Open,
+            Fulfilment::Partly => shop::Fulfilment::Partly,
+            Fulfilment::Shipped => shop::Fulfilment::Shipped,
+        }
     }
 }
 

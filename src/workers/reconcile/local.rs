@@ -5,8 +5,7 @@ use std::collections::HashMap;
 use diesel::prelude::*;
 use rust_decimal::Decimal;
 
-use crate::body::Body;
-use crate::connectors::MessageType;
+use crate::connectors::{MessageType, message};
 use crate::db::schema::{order_lines, orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::json::{self, Json};
@@ -147,10 +146,10 @@ pub(super) fn latest_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Res
     let row = export.as_ref().and_then(|export| export.text("reference"));
     let row = row.map(|reference| order::by_reference(db, tenant_id, reference)).transpose()?.flatten();
     let Some((export, row)) = export.zip(row) else { return Ok(Some((message_id, payload))) };
-    let mut fields = export.fields_except("order");
-    fields.push(("order".into(), order::whole(db, tenant_id, &row)?.to_json()));
-    fields.push(("hasRefundedGoods".into(), Json::Bool(Ledger::load(db, tenant_id, order_id)?.has_refunded_goods())));
-    Ok(Some((message_id, Json::Object(fields).to_string())))
+    let order = order::whole(db, tenant_id, &row)?;
+    let has_refunded_goods = Ledger::load(db, tenant_id, order_id)?.has_refunded_goods();
+    let export = message::updated_export(export, &order, has_refunded_goods);
+    Ok(Some((message_id, export.to_string())))
 }
 
 /// A message id and payload for an order whose export has expired. They are enough for a lookup,

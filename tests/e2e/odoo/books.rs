@@ -42,7 +42,7 @@ fn message(message_type: MessageType, number: u32, document: &Value) -> Outgoing
     let now = "2027-01-01T00:00:00".parse().expect("a date");
     let trial = Trial { kind: "odoo", prefix: "web", sku: "MUG-01", now, since: now };
     let document = model::json::parse(document.to_string().as_bytes()).expect("JSON");
-    Outgoing { document, ..trial.delivery(message_type, number) }
+    Outgoing { content: connector::erp::Content::read(&document), ..trial.delivery(message_type, number) }
 }
 
 /// Exports and confirms an order, and returns the id of its sale.

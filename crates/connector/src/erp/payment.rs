@@ -1,14 +1,12 @@
 //! How a payment is recorded in an ERP: booked in its method's journal, as a note, or not at all.
 
 use chrono::NaiveDate;
-use model::body::Body;
 use model::payment::Payment;
-use model::time::from_rfc3339;
 use rust_decimal::Decimal;
 
 use super::options::Named;
 use super::sale_options::{Payments, SaleOptions};
-use super::{Failure, Outgoing, value};
+use super::{Failure, Outgoing};
 
 /// How a payment is recorded.
 pub enum Entry {
@@ -34,7 +32,7 @@ pub struct Booking {
 
 /// The payment in a message.
 pub fn read(delivery: &Outgoing) -> Result<Payment, Failure> {
-    let payment = delivery.document.get("payment").and_then(Payment::read);
+    let payment = delivery.content.payment.clone();
     payment.ok_or_else(|| Failure::Conflict("the stored message has no readable payment".to_owned()))
 }
 
@@ -45,8 +43,8 @@ pub fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failur
     let Some(Named(_, journal)) = named(&format!("{currency}:{method}")).or_else(|| named(&method)) else {
         return Ok(if options.payments == Payments::Note { Entry::Note } else { Entry::Nothing });
     };
-    let ours = value::text(&delivery.document, &["payment", "paymentId"]).unwrap_or(&delivery.message_id);
-    let day = paid_at.or_else(|| from_rfc3339(delivery.document.text("occurredAt")?)).unwrap_or(delivery.now).date();
+    let ours = delivery.content.payment_id.as_deref().unwrap_or(&delivery.message_id);
+    let day = paid_at.or(delivery.content.occurred_at).unwrap_or(delivery.now).date();
     Ok(Entry::Booking(Booking {
         journal: i64::from(*journal),
         name: reference.unwrap_or_else(|| ours.to_owned()),

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use model::body::Body;
 use model::money::{Currency, sum};
 use model::order::{LineKind, Order, OrderLine, Tax, Totals};
 use model::refund::{Refund, RefundedLine};
@@ -13,7 +12,6 @@ use rust_decimal::Decimal;
 
 use super::line_taxes;
 use super::price::{amount, leaves_taxes_to_the_erp, rounded, tax};
-use super::value::records;
 use super::{Failure, Outgoing};
 
 /// Bounds the work of spreading: every earlier refund has a line per tax.
@@ -34,12 +32,11 @@ pub struct CreditNote {
 
 /// Builds the credit note from a refund message, which includes the order and earlier refunds.
 pub fn read(delivery: &Outgoing) -> Result<CreditNote, Failure> {
-    let stored = delivery.document.get("refund");
+    let content = &delivery.content;
     let unreadable = || Failure::Conflict("the stored message has no readable refund".to_owned());
-    let refund = stored.and_then(Refund::read).ok_or_else(unreadable)?;
-    let refund_id = stored.and_then(|stored| stored.text("refundId")).ok_or_else(unreadable)?.to_owned();
-    let earlier: Option<Vec<Refund>> = records(&delivery.document, "earlierRefunds").iter().map(Refund::read).collect();
-    let earlier = earlier.ok_or_else(unreadable)?;
+    let refund = content.refund.clone().ok_or_else(unreadable)?;
+    let refund_id = content.refund_id.clone().ok_or_else(unreadable)?;
+    let earlier = content.earlier_refunds.clone().ok_or_else(unreadable)?;
     let order = credited_order(&refund, &earlier, &delivery.order()?)?;
     Ok(CreditNote { refund_id, refund, earlier, order })
 }

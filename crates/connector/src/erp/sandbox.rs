@@ -6,8 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use model::body::Body;
-use model::order::Order;
 use model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
@@ -82,9 +80,8 @@ model::token_enum! {
 impl InjectedFault {
     /// A misspelt fault is an error, so that it is not silently ignored.
     fn requested_by(delivery: &Outgoing) -> Result<Option<InjectedFault>, Failure> {
-        let order = delivery.document.get("order").and_then(Order::read);
-        let extensions = order.and_then(|order| order.extensions);
-        let Some(name) = extensions.as_ref().and_then(|extensions| extensions.get(FAULT_FIELD)) else {
+        let extensions = delivery.content.order.as_ref().and_then(|order| order.extensions.as_ref());
+        let Some(name) = extensions.and_then(|extensions| extensions.get(FAULT_FIELD)) else {
             return Ok(None);
         };
         let fault = name.as_text().and_then(InjectedFault::from_text);

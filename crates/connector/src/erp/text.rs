@@ -105,7 +105,6 @@ pub fn markers(delivery: &Outgoing) -> Result<Vec<String>, Failure> {
 
 /// The text of a payment note, the same in every attempt.
 pub fn payment(delivery: &Outgoing) -> Result<String, Failure> {
-    let stored = delivery.document.get("payment");
     let payment = super::payment::read(delivery)?;
     let lines = [
         Some(format!("{PAYMENT} {} {}", payment.amount, payment.currency)),
@@ -114,7 +113,7 @@ pub fn payment(delivery: &Outgoing) -> Result<String, Failure> {
         payment
             .paid_at
             .map(|moment| format!("Paid at: {}", moment.and_utc().to_rfc3339_opts(SecondsFormat::AutoSi, true))),
-        stored.and_then(|stored| stored.text("paymentId")).map(|id| format!("Payment: {id}")),
+        delivery.content.payment_id.as_ref().map(|id| format!("Payment: {id}")),
         Some(format!("Message: {}", delivery.message_id)),
     ];
     Ok(lines.into_iter().flatten().collect::<Vec<_>>().join("\n"))

@@ -13,9 +13,16 @@ use url::Url;
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
 use super::{Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification, unsupported};
-use crate::http::{Client, Request, Response, retry_after};
+use crate::http::{Client, Peer, Request, Response, retry_after};
 use crate::outcome::shortened;
 use crate::{Access, Settings};
+
+mod shop;
+
+pub use shop::ShopWebhook;
+
+/// The `--kind` of a webhook, to an ERP or to a shop.
+pub const KIND: &str = "webhook";
 
 /// The likely causes of a 401.
 const UNAUTHORIZED_HINT: &str =
@@ -61,7 +68,7 @@ pub struct WebhookDriver;
 
 impl Driver for WebhookDriver {
     fn name(&self) -> &'static str {
-        "webhook"
+        KIND
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -73,13 +80,7 @@ impl Driver for WebhookDriver {
     }
 
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
-        let (url, (name, secret)) = access.of(settings)?;
-        let key = SigningKey::read(secret).ok_or_else(|| {
-            let text = format!("{name} must be the Base64 of 24 to 64 bytes, with an optional whsec_ prefix");
-            Failure::Misconfigured(text)
-        })?;
-        let Options { unknown_outcome } = Options::read(settings.options)?;
-        Ok(Box::new(Webhook { client: access.client.clone(), url, key, unknown_outcome }))
+        Ok(Box::new(Webhook::open(settings, access, Peer::Erp)?))
     }
 }
 
@@ -91,7 +92,41 @@ struct Webhook {
     unknown_outcome: UnknownOutcome,
 }
 
+/// What a webhook needs of a message, whether it goes to an ERP or to a shop.
+struct Envelope<'a> {
+    message_id: &'a str,
+    /// What a lookup asks for.
+    reference: &'a str,
+    payload: &'a str,
+    is_cancellation: bool,
+    verification: Verification,
+    now: Timestamp,
+    settled_at: Option<Timestamp>,
+}
+
 impl Webhook {
+    fn open(settings: Settings<'_>, access: &Access, peer: Peer) -> Result<Webhook, Failure> {
+        let (url, (name, secret)) = access.of(settings)?;
+        let key = SigningKey::read(secret).ok_or_else(|| {
+            let text = format!("{name} must be the Base64 of 24 to 64 bytes, with an optional whsec_ prefix");
+            Failure::Misconfigured(text)
+        })?;
+        let Options { unknown_outcome } = Options::read(settings.options)?;
+        Ok(Webhook { client: access.client.with_peer(peer), url, key, unknown_outcome })
+    }
+
+    fn envelope<'a>(&self, message: &'a Outgoing) -> Envelope<'a> {
+        Envelope {
+            message_id: &message.message_id,
+            reference: &message.reference,
+            payload: &message.payload,
+            is_cancellation: message.message_type == MessageType::OrderCancelled,
+            verification: self.verification(message.message_type),
+            now: message.now,
+            settled_at: message.settled_at,
+        }
+    }
+
     /// `<url>/<reference>`, with the reference escaped as one path segment.
     fn lookup_url(&self, reference: &str) -> Result<Url, Failure> {
         let mut url = self.url.clone();
@@ -100,15 +135,15 @@ impl Webhook {
         Ok(url)
     }
 
-    async fn post(&self, delivery: &Outgoing) -> Result<Response, Failure> {
-        let (id, timestamp) = (delivery.message_id.as_str(), delivery.now.and_utc().timestamp());
+    async fn post(&self, delivery: &Envelope<'_>) -> Result<Response, Failure> {
+        let (id, timestamp) = (delivery.message_id, delivery.now.and_utc().timestamp());
         let request = Request::new("POST", self.url.clone())
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", self.key.sign(id, timestamp, &delivery.payload))
+            .header("webhook-signature", self.key.sign(id, timestamp, delivery.payload))
             .header("idempotency-key", id)
-            .body(delivery.payload.clone())
+            .body(delivery.payload.to_owned())
             .accept_late_response();
         self.client.send(request).await
     }
@@ -126,63 +161,62 @@ impl Webhook {
             .header("webhook-signature", self.key.sign(id, timestamp, "")))
     }
 
-    async fn lookup_order(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let request = self.lookup_request(&delivery.reference, &delivery.message_id, delivery.now)?;
+    async fn lookup(&self, delivery: &Envelope<'_>) -> Result<Option<Receipt>, Failure> {
+        let peer = self.client.peer();
+        let request = self.lookup_request(delivery.reference, delivery.message_id, delivery.now)?;
         let response = self.client.send(request).await?;
         match response.status {
             // A proxy reports the ERP as down (520 to 530 are Cloudflare's). A lookup has no
             // effect.
-            502 | 504 | 520..=530 => {
-                Err(Failure::Unavailable { detail: classify(&response, delivery.now).to_string(), retry_after: None })
-            }
-            _ if response.is_html() => Err(classify(&response, delivery.now)),
+            502 | 504 | 520..=530 => Err(Failure::Unavailable {
+                detail: classify(peer, &response, delivery.now).to_string(),
+                retry_after: None,
+            }),
+            _ if response.is_html() => Err(classify(peer, &response, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&response)))),
             // It may be a cached response from before the order arrived.
             404 if is_too_old(&response, delivery) => Err(Failure::StaleLookup),
             404 => Ok(None),
-            _ => Err(classify(&response, delivery.now)),
+            _ => Err(classify(peer, &response, delivery.now)),
         }
     }
 
     /// Interprets a 409. A proxy or a lock conflict can cause one too, so require proof: an order
     /// number in the response, or a lookup if the receiver supports it.
-    async fn confirm_duplicate(&self, response: &Response, delivery: &Outgoing) -> Result<Receipt, Failure> {
+    async fn confirm_duplicate(&self, response: &Response, delivery: &Envelope<'_>) -> Result<Receipt, Failure> {
         let number = erp_reference(response);
-        if number.is_some() || self.verification(delivery.message_type) != Verification::LookupAndWait {
+        if number.is_some() || delivery.verification != Verification::LookupAndWait {
             return Ok(Receipt::already_there(number));
         }
-        let not_visible = || format!("the ERP returned 409{}, but the lookup did not find the order", reason(response));
-        self.lookup_order(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_visible()))
+        let peer = self.client.peer();
+        let not_visible = || format!("{peer} returned 409{}, but the lookup did not find the order", reason(response));
+        self.lookup(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_visible()))
     }
 
-    async fn deliver(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        // A receiver that does not know the type might acknowledge it as a duplicate of the order.
-        if delivery.message_type.needs_capability() {
-            return Err(unsupported(delivery.message_type));
-        }
+    async fn deliver(&self, delivery: &Envelope<'_>) -> Result<Receipt, Failure> {
+        let peer = self.client.peer();
         let response = self.post(delivery).await?;
-        let is_cancel = delivery.message_type == MessageType::OrderCancelled;
         match response.status {
-            503 if response.may_have_reached_upstream() => Err(Failure::Unknown(
-                "a proxy returned 503, possibly after forwarding the request to the ERP".to_owned(),
-            )),
-            _ if response.is_html() => Err(classify(&response, delivery.now)),
-            200..=299 if is_cancel => Ok(Receipt::CANCELLED),
+            503 if response.may_have_reached_upstream() => {
+                Err(Failure::Unknown(format!("a proxy returned 503, possibly after forwarding the request to {peer}")))
+            }
+            _ if response.is_html() => Err(classify(peer, &response, delivery.now)),
+            200..=299 if delivery.is_cancellation => Ok(Receipt::CANCELLED),
             200..=299 => Ok(Receipt::created(erp_reference(&response))),
-            409 if is_cancel => Ok(Receipt::CANCELLED_BEFORE),
+            409 if delivery.is_cancellation => Ok(Receipt::CANCELLED_BEFORE),
             409 => self.confirm_duplicate(&response, delivery).await,
-            _ => Err(classify(&response, delivery.now)),
+            _ => Err(classify(peer, &response, delivery.now)),
         }
     }
 }
 
-fn reachable(status: u16) -> String {
-    format!("the ERP is reachable (status {status} for an unknown order)")
+fn reachable(peer: Peer, status: u16) -> String {
+    format!("{peer} is reachable (status {status} for an unknown order)")
 }
 
 /// Whether the response predates the end of the settle window (RFC 9111, section 5.1). `Age` alone
 /// does not prove caching: a slow response or a skewed clock also produces one.
-fn is_too_old(response: &Response, delivery: &Outgoing) -> bool {
+fn is_too_old(response: &Response, delivery: &Envelope<'_>) -> bool {
     let age = response.headers.get("age").and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);
     let settled_for = delivery.settled_at.and_then(|at| (delivery.now - at).to_std().ok());
     age.zip(settled_for).is_some_and(|(age, settled_for)| age > settled_for)
@@ -195,8 +229,8 @@ fn erp_reference(response: &Response) -> Option<String> {
 }
 
 /// Classifies a response that is neither a success nor a duplicate.
-fn classify(response: &Response, now: Timestamp) -> Failure {
-    let detail = format!("the ERP returned {}{}", response.status, reason(response));
+fn classify(peer: Peer, response: &Response, now: Timestamp) -> Failure {
+    let detail = format!("{peer} returned {}{}", response.status, reason(response));
     let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&response.headers, now) };
     match response.status {
         // A wrong secret affects every message, and no order may be rejected for it.
@@ -254,32 +288,37 @@ impl Gateway for Webhook {
     }
 
     async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
+        let peer = self.client.peer();
         let request = self.lookup_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
         let response = self.client.send(request).await?;
         let (status, looks_up) = (response.status, self.unknown_outcome == UnknownOutcome::Lookup);
-        let wrong = |text: &str| Err(Failure::Misconfigured(format!("the ERP returned {status}: {text}")));
+        let wrong = |text: &str| Err(Failure::Misconfigured(format!("{peer} returned {status}: {text}")));
         match status {
             401 | 403 => wrong(&format!("the secret was rejected; check {UNAUTHORIZED_HINT}")),
             300..=399 => wrong("redirects are not followed; set the URL to the redirect's target"),
             500..=599 => wrong("server error; check its log"),
             // A receiver without lookups may serve its own "not found" page.
-            _ if response.is_html() && (looks_up || status < 300) => wrong(
-                "got an HTML page instead of an API response; check for a login or a firewall in front of the ERP. \
-                 Apache needs 'AllowEncodedSlashes NoDecode'",
-            ),
-            200 | 404 | 408 | 425 | 429 => Ok(reachable(status)),
+            _ if response.is_html() && (looks_up || status < 300) => wrong(&format!(
+                "got an HTML page instead of an API response; check for a login or a firewall in front of {peer}. \
+                 Apache needs 'AllowEncodedSlashes NoDecode'"
+            )),
+            200 | 404 | 408 | 425 | 429 => Ok(reachable(peer, status)),
             _ if looks_up => {
                 wrong("a lookup must return 200 or 404; otherwise set --unknown-outcome to resend or hold")
             }
-            _ => Ok(reachable(status)),
+            _ => Ok(reachable(peer, status)),
         }
     }
 
-    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        self.lookup_order(delivery).await
+    async fn find(&self, message: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        self.lookup(&self.envelope(message)).await
     }
 
-    async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        self.deliver(delivery).await
+    async fn send(&self, message: &Outgoing) -> Result<Receipt, Failure> {
+        // A receiver that does not know the type might acknowledge it as a duplicate of the order.
+        if message.message_type.needs_capability() {
+            return Err(unsupported(message.message_type));
+        }
+        self.deliver(&self.envelope(message)).await
     }
 }

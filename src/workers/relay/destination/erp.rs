@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::connectors::http::response_timeout;
+use crate::connectors::http::{Peer, response_timeout};
 use crate::connectors::{Gateway, Gateways, MessageType, Outgoing, Verification};
 use crate::outbox::Leased;
 use crate::store::connection::Connection;
@@ -47,7 +47,9 @@ impl Transport for ToErp {
         // Only a webhook needs an operator. It sends a single request, so a late response can still
         // be read. Other gateways might start their next request after the deadline.
         if self.verification(message) == Verification::Manual {
-            return await_response(deadline, self.0.send(message)).await.unwrap_or_else(|_| Err(response_timeout()));
+            return await_response(deadline, self.0.send(message))
+                .await
+                .unwrap_or_else(|_| Err(response_timeout(Peer::Erp)));
         }
         with_deadline(deadline, self.0.send(message)).await
     }
@@ -62,5 +64,5 @@ impl Transport for ToErp {
 
 /// A gateway that hangs despite its own timeout must not outlive the lease.
 async fn with_deadline<T>(deadline: Instant, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    work_until(deadline, request).await.unwrap_or_else(|| Err(response_timeout()))
+    work_until(deadline, request).await.unwrap_or_else(|| Err(response_timeout(Peer::Erp)))
 }

@@ -3,9 +3,11 @@
 
 use std::time::Instant;
 
-use connector::http::{nothing_changed, response_timeout};
+use connector::erp::webhook::{self, ShopWebhook};
+use connector::http::{Peer, nothing_changed, response_timeout};
+use connector::shop::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
 
-use crate::connectors::{self, Gateway, Gateways, MessageType, Outgoing, Verification};
+use crate::connectors::{self, Gateways, Verification};
 use crate::outbox::{Kind, Leased};
 use crate::store::connection::deadline::{await_response, work_until};
 use crate::store::connection::outcome::{Failure, Receipt};
@@ -19,7 +21,7 @@ const ALREADY_ACCEPTED: Receipt = Receipt { erp_reference: None, before: true, d
 
 /// The transport to one shop.
 pub struct ToShop {
-    gateway: Box<dyn Gateway>,
+    gateway: Box<dyn ShopGateway>,
     /// Whether the gateway is a shop's API, where one attempt takes several requests.
     is_api: bool,
 }
@@ -30,103 +32,84 @@ impl ToShop {
         if connection.kind == NO_ERP {
             return Err(Failure::NoDestination);
         }
-        Ok(match connectors::shop(&connection.kind) {
-            Some(connector) => {
-                ToShop { gateway: connector.notifier(connection.into(), &gateways.access)?, is_api: true }
-            }
-            None => ToShop { gateway: gateways.open(connection)?, is_api: false },
-        })
+        if connection.kind == webhook::KIND {
+            let webhook = ShopWebhook::open(connection.into(), &gateways.access)?;
+            return Ok(ToShop { gateway: Box::new(webhook), is_api: false });
+        }
+        let unknown = || Failure::Misconfigured(format!("unknown shop kind '{}'; see 'shop notify'", connection.kind));
+        let connector = connectors::shop(&connection.kind).ok_or_else(unknown)?;
+        Ok(ToShop { gateway: connector.notifier(connection.into(), &gateways.access)?, is_api: true })
     }
 
     /// How an unknown outcome is resolved for this kind of message.
     #[must_use]
     pub fn verification_of(&self, kind: Kind) -> Verification {
-        self.gateway.verification(message_type(kind))
+        self.gateway.verification(subject(kind))
     }
 
     /// Checks the connection and credentials without side effects.
     pub async fn ping(&self, now: db::Timestamp) -> Result<String, Failure> {
-        self.gateway
-            .ping(now)
-            .await
-            .map(|_| "the shop's endpoint for shipment notifications responds".to_owned())
-            .map_err(reword_for_shop)
+        self.gateway.ping(now).await?;
+        Ok("the shop's endpoint for shipment notifications responds".to_owned())
     }
 }
 
-/// A shipment follows the rules of an order at an ERP: it is made once, and can be looked up.
-fn message_type(kind: Kind) -> MessageType {
-    if kind == Kind::CancelledAtErp { MessageType::OrderCancelled } else { MessageType::OrderCreated }
+fn subject(kind: Kind) -> Subject {
+    if kind == Kind::CancelledAtErp { Subject::Cancellation } else { Subject::Shipping }
 }
 
 impl Transport for ToShop {
-    type Message = Outgoing;
+    type Message = ShopOutgoing;
 
-    fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
-        Ok(Outgoing {
+    fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<ShopOutgoing, Failure> {
+        let payload = json::parse(leased.payload.as_bytes()).map_err(|_| unreadable())?;
+        let subject = subject(leased.kind);
+        Ok(ShopOutgoing {
             message_id: leased.message_id.clone(),
-            message_type: message_type(leased.kind),
-            reference: leased.message_id.clone(),
+            subject,
+            external_order_id: payload.text("externalOrderId").map(str::to_owned),
             payload: leased.payload.clone(),
-            document: json::parse(leased.payload.as_bytes()).map_err(|_| unreadable())?,
-            number: leased.number,
-            spent: leased.spent,
+            content: ShopMessage::read(subject, &payload),
             now: leased.leased_at,
-            restored_at: leased.restored_at,
             settled_at: leased.settled_at(policy.settle_window),
         })
     }
 
-    fn verification(&self, message: &Outgoing) -> Verification {
-        self.gateway.verification(message.message_type)
+    fn verification(&self, message: &ShopOutgoing) -> Verification {
+        self.gateway.verification(message.subject)
     }
 
-    async fn lookup(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
+    async fn lookup(&self, message: &ShopOutgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
         let found = with_deadline(until, self.gateway.find(message)).await;
         let found = if self.is_api { found.map_err(nothing_changed) } else { found };
         Ok(found?.map(|_| ALREADY_ACCEPTED))
     }
 
     fn can_check_health(&self) -> bool {
-        self.gateway.verification(MessageType::OrderCreated) == Verification::LookupAndWait
+        self.gateway.verification(Subject::Shipping) == Verification::LookupAndWait
     }
 
-    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
+    async fn send(&self, message: &ShopOutgoing, until: Instant) -> Result<Receipt, Failure> {
         let sent = self.gateway.send(message);
         let receipt = if self.is_api {
             with_deadline(until, sent).await?
         } else {
-            await_response(until, sent).await.unwrap_or_else(|_| Err(response_timeout())).map_err(reword_for_shop)?
+            await_response(until, sent).await.unwrap_or_else(|_| Err(response_timeout(Peer::Shop)))?
         };
         Ok(if receipt.before { ALREADY_ACCEPTED } else { ACCEPTED })
     }
 
-    async fn advance(&self, message: &Outgoing, until: Instant) -> Result<Option<String>, Failure> {
-        if self.is_api { with_deadline(until, self.gateway.advance(message)).await } else { Ok(None) }
+    async fn advance(&self, message: &ShopOutgoing, until: Instant) -> Result<Option<String>, Failure> {
+        if self.is_api && message.content.as_ref().is_some_and(ShopMessage::completes_order) {
+            with_deadline(until, self.gateway.complete(message)).await?;
+        }
+        Ok(None)
     }
 }
 
 /// Several requests together must not outlive the lease.
 async fn with_deadline<T>(until: Instant, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    work_until(until, request).await.unwrap_or_else(|| Err(response_timeout())).map_err(reword_for_shop)
-}
-
-/// The messages of the HTTP client and of the webhook say "the ERP".
-fn reword_for_shop(mut failure: Failure) -> Failure {
-    match &mut failure {
-        Failure::Rejected(detail)
-        | Failure::Conflict(detail)
-        | Failure::Misconfigured(detail)
-        | Failure::Unauthorized(detail)
-        | Failure::Unreachable(detail)
-        | Failure::NotDelivered(detail)
-        | Failure::Crashed(detail)
-        | Failure::Unmapped { detail, .. }
-        | Failure::Unavailable { detail, .. }
-        | Failure::Unknown(detail) => *detail = detail.replace("the ERP", "the shop"),
-        Failure::NoDestination | Failure::StaleLookup => {}
-    }
-    failure
+    work_until(until, request).await.unwrap_or_else(|| Err(response_timeout(Peer::Shop)))
 }
 
 fn unreadable() -> Failure {

@@ -1,0 +1,239 @@
+//! What a message to an ERP says, and its stored JSON.
+//!
+//! A command writes an [`export`] or a [`Notice`], and a gateway reads it as [`Content`]. Webhooks
+//! receive the JSON as it is stored, so fields may be added but never changed.
+
+use model::body::{Body, Field};
+use model::json::Json;
+use model::order::Order;
+use model::payment::Payment;
+use model::refund::Refund;
+use model::time::{Timestamp, from_rfc3339};
+
+use super::MessageType;
+
+/// The fields of a payload that follow `type`, `reference`, `orderId` and `occurredAt`.
+pub type Fields = Vec<(&'static str, Json)>;
+
+/// The fields of a message that [exports](MessageType::is_export) an order.
+#[must_use]
+pub fn export(order: &Order) -> Fields {
+    vec![("order", order.to_json())]
+}
+
+/// A stored export with the order as it is now, for the lookup of `erp reconcile`.
+#[must_use]
+pub fn updated_export(export: Json, order: &Order, has_refunded_goods: bool) -> Json {
+    let mut fields = export.fields_except("order");
+    fields.push(("order".into(), order.to_json()));
+    fields.push(("hasRefundedGoods".into(), Json::Bool(has_refunded_goods)));
+    Json::Object(fields)
+}
+
+/// Something that happened to an order after its export.
+#[derive(Clone, Copy, Debug)]
+pub enum Notice<'a> {
+    /// The order is not to be delivered.
+    OrderCancelled {
+        /// The client's explanation, for the ERP's staff.
+        reason: Option<&'a str>,
+    },
+    /// A cancelled order is to be delivered after all.
+    OrderReopened {
+        /// The order with all its lines.
+        order: &'a Order,
+        /// Whether it still waits for its payment.
+        held: bool,
+    },
+    /// The order's content changed.
+    OrderAmended {
+        /// The order after the change.
+        order: &'a Order,
+        /// The order before the change.
+        previous: &'a Order,
+        /// See [`Content::has_refunded_goods`].
+        has_refunded_goods: bool,
+        /// Whether the change ends the order's wait for its payment.
+        releases_hold: bool,
+    },
+    /// The order was paid in full or in part.
+    PaymentReceived {
+        /// Our id of the payment.
+        payment_id: &'a str,
+        /// The payment as the shop reported it.
+        payment: &'a Payment,
+        /// The order, if this payment ends its wait.
+        released_order: Option<&'a Order>,
+    },
+    /// The order was refunded in full or in part.
+    RefundCreated(RefundNotice<'a>),
+    /// The shop deleted a refund.
+    RefundWithdrawn(RefundNotice<'a>),
+}
+
+/// A refund, with all that its credit note is derived from.
+#[derive(Clone, Copy, Debug)]
+pub struct RefundNotice<'a> {
+    /// Our id of the refund.
+    pub refund_id: &'a str,
+    /// The refund as the shop reported it.
+    pub refund: &'a Refund,
+    /// The order's other refunds. Their reasons may hold personal data, and are not sent.
+    pub earlier: &'a [Refund],
+    /// The order with all its lines.
+    pub order: &'a Order,
+}
+
+impl Notice<'_> {
+    /// The payload's `type`.
+    #[must_use]
+    pub fn message_type(self) -> MessageType {
+        match self {
+            Notice::OrderCancelled { .. } => MessageType::OrderCancelled,
+            Notice::OrderReopened { .. } => MessageType::OrderReopened,
+            Notice::OrderAmended { .. } => MessageType::OrderAmended,
+            Notice::PaymentReceived { .. } => MessageType::PaymentReceived,
+            Notice::RefundCreated(_) => MessageType::RefundCreated,
+            Notice::RefundWithdrawn(_) => MessageType::RefundWithdrawn,
+        }
+    }
+
+    /// The payload's fields, in their stored order.
+    #[must_use]
+    pub fn fields(self) -> Fields {
+        match self {
+            Notice::OrderCancelled { reason } => Vec::from_iter(reason.map(|reason| ("reason", reason.into()))),
+            Notice::OrderReopened { order, held } => vec![("order", order.to_json()), ("held", Json::Bool(held))],
+            Notice::OrderAmended { order, previous, has_refunded_goods, releases_hold } => vec![
+                ("order", order.to_json()),
+                ("previous", previous.to_json()),
+                ("hasRefundedGoods", Json::Bool(has_refunded_goods)),
+                ("releasesHold", Json::Bool(releases_hold)),
+            ],
+            Notice::PaymentReceived { payment_id, payment, released_order } => {
+                let mut with_id = vec![("paymentId".into(), payment_id.into())];
+                with_id.extend(payment.to_json().fields_except("orderId"));
+                let mut fields = vec![("payment", Json::Object(with_id))];
+                if let Some(order) = released_order {
+                    fields.extend([("releasesHold", Json::Bool(true)), ("order", order.to_json())]);
+                }
+                fields
+            }
+            Notice::RefundCreated(notice) => notice.fields(),
+            Notice::RefundWithdrawn(notice) => {
+                RefundNotice { refund: &without_reason(notice.refund), ..notice }.fields()
+            }
+        }
+    }
+}
+
+impl RefundNotice<'_> {
+    fn fields(self) -> Fields {
+        let mut with_id = vec![("refundId".into(), self.refund_id.into())];
+        with_id.extend(self.refund.to_json().fields_except("refundId"));
+        let earlier = self.earlier.iter().map(|refund| without_reason(refund).to_json());
+        vec![
+            ("refund", Json::Object(with_id)),
+            ("earlierRefunds", Json::Array(earlier.collect())),
+            ("order", self.order.to_json()),
+        ]
+    }
+}
+
+fn without_reason(refund: &Refund) -> Refund {
+    Refund { reason: None, ..refund.clone() }
+}
+
+/// A stored payload, parsed. A part is `None` if it is unreadable or absent. Any part can be absent,
+/// whatever the type: an erased or expired message has none, and can still be looked up.
+#[derive(Clone, Debug)]
+pub struct Content {
+    /// When the command ran that caused the message.
+    pub occurred_at: Option<Timestamp>,
+    /// The order as the shop sent it. [`Outgoing::order`](super::Outgoing::order) restates its taxes.
+    pub order: Option<Order>,
+    /// The order before an amendment.
+    pub previous: Option<Order>,
+    /// Our id of the payment.
+    pub payment_id: Option<String>,
+    /// The payment, with an empty `order_id`.
+    pub payment: Option<Payment>,
+    /// Our id of the refund.
+    pub refund_id: Option<String>,
+    /// The refund that is created or withdrawn.
+    pub refund: Option<Refund>,
+    /// The order's other refunds. Empty if the payload names none.
+    pub earlier_refunds: Option<Vec<Refund>>,
+    /// Whether a reopened order still waits for its payment.
+    pub held: bool,
+    /// Whether goods of the order were refunded, so that its sale may have lower quantities. Only
+    /// an amendment and the lookup of `erp reconcile` say so.
+    pub has_refunded_goods: bool,
+    /// Whether this payment or amendment ends the order's wait for its payment. The payload then
+    /// includes the order.
+    pub releases_hold: bool,
+}
+
+impl Content {
+    /// Reads the parts that a payload has, without validating them.
+    #[must_use]
+    pub fn read(payload: &Json) -> Content {
+        let flag = |name| payload.get(name).and_then(Json::as_bool) == Some(true);
+        let id = |part, name| payload.get(part)?.text(name).map(str::to_owned);
+        Content {
+            occurred_at: payload.text("occurredAt").and_then(from_rfc3339),
+            order: payload.get("order").and_then(Order::read),
+            previous: payload.get("previous").and_then(Order::read),
+            payment_id: id("payment", "paymentId"),
+            payment: payload.get("payment").and_then(Payment::read),
+            refund_id: id("refund", "refundId"),
+            refund: payload.get("refund").and_then(Refund::read),
+            earlier_refunds: Vec::load(payload.get("earlierRefunds")),
+            held: flag("held"),
+            has_refunded_goods: flag("hasRefundedGoods"),
+            releases_hold: flag("releasesHold"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn body<T: Body>(text: &str) -> T {
+        T::read(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn the_stored_json_of_each_notice_is_stable() {
+        let order: &Order = &body(r#"{"customerId":"c","currency":"EUR"}"#);
+        let payment = &body(r#"{"orderId":"o","amount":"2","currency":"EUR","method":"cod"}"#);
+        let refunds: [Refund; 1] = [body(r#"{"orderId":"o","amount":"1","currency":"EUR","reason":"late"}"#)];
+        let refund = RefundNotice { refund_id: "r", refund: &refunds[0], earlier: &refunds, order };
+        let paid = |released_order| Notice::PaymentReceived { payment_id: "p", payment, released_order };
+        let amended = Notice::OrderAmended { order, previous: order, has_refunded_goods: true, releases_hold: false };
+        for (notice, expected) in [
+            (Notice::OrderCancelled { reason: None }, "{}"),
+            (Notice::OrderCancelled { reason: Some("late") }, r#"{"reason":"late"}"#),
+            (Notice::OrderReopened { order, held: false }, r#"{"order":ORDER,"held":false}"#),
+            (amended, r#"{"order":ORDER,"previous":ORDER,"hasRefundedGoods":true,"releasesHold":false}"#),
+            (paid(None), r#"{"payment":PAYMENT}"#),
+            (paid(Some(order)), r#"{"payment":PAYMENT,"releasesHold":true,"order":ORDER}"#),
+            (
+                Notice::RefundCreated(refund),
+                r#"{"refund":{"refundId":"r",REFUND,"reason":"late"},"earlierRefunds":[{REFUND}],"order":ORDER}"#,
+            ),
+            (
+                Notice::RefundWithdrawn(refund),
+                r#"{"refund":{"refundId":"r",REFUND},"earlierRefunds":[{REFUND}],"order":ORDER}"#,
+            ),
+        ] {
+            let expected = expected
+                .replace("ORDER", &order.to_json().to_string())
+                .replace("PAYMENT", r#"{"paymentId":"p","amount":"2","currency":"EUR","method":"cod"}"#)
+                .replace("REFUND", r#""orderId":"o","amount":"1","currency":"EUR""#);
+            let fields = notice.fields().into_iter().map(|(name, value)| (name.into(), value));
+            assert_eq!(Json::Object(fields.collect()).to_string(), expected);
+        }
+    }
+}

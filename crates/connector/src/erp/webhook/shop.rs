@@ -1,0 +1,62 @@
+//! The same signed webhook, for a shop that has no connector.
+
+use async_trait::async_trait;
+use model::time::Timestamp;
+
+use super::{Envelope, UnknownOutcome, Webhook};
+use crate::erp::{Gateway, Verification};
+use crate::http::Peer;
+use crate::shop::{ShopGateway, ShopOutgoing, Subject};
+use crate::{Access, Failure, Receipt, Settings};
+
+/// The gateway to one shop's receiver.
+pub struct ShopWebhook(Webhook);
+
+impl ShopWebhook {
+    /// Validates the settings, without contacting the shop.
+    pub fn open(settings: Settings<'_>, access: &Access) -> Result<ShopWebhook, Failure> {
+        Webhook::open(settings, access, Peer::Shop).map(ShopWebhook)
+    }
+
+    fn envelope<'a>(&self, message: &'a ShopOutgoing) -> Envelope<'a> {
+        Envelope {
+            message_id: &message.message_id,
+            // An order can have several shipments, so the lookup asks for the message.
+            reference: &message.message_id,
+            payload: &message.payload,
+            is_cancellation: message.subject == Subject::Cancellation,
+            verification: self.verification(message.subject),
+            now: message.now,
+            settled_at: message.settled_at,
+        }
+    }
+}
+
+#[async_trait]
+impl ShopGateway for ShopWebhook {
+    fn verification(&self, subject: Subject) -> Verification {
+        match (self.0.unknown_outcome, subject) {
+            // Cancelling is idempotent for any receiver.
+            (_, Subject::Cancellation) | (UnknownOutcome::Resend, _) => Verification::Resend,
+            (UnknownOutcome::Lookup, Subject::Shipping) => Verification::LookupAndWait,
+            (UnknownOutcome::Hold, Subject::Shipping) => Verification::Manual,
+        }
+    }
+
+    async fn ping(&self, now: Timestamp) -> Result<(), Failure> {
+        self.0.ping(now).await.map(drop)
+    }
+
+    async fn find(&self, message: &ShopOutgoing) -> Result<Option<Receipt>, Failure> {
+        self.0.lookup(&self.envelope(message)).await
+    }
+
+    async fn send(&self, message: &ShopOutgoing) -> Result<Receipt, Failure> {
+        self.0.deliver(&self.envelope(message)).await
+    }
+
+    /// The receiver completes the order itself: the payload has `fulfilment`.
+    async fn complete(&self, _: &ShopOutgoing) -> Result<(), Failure> {
+        Ok(())
+    }
+}
