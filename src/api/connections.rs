@@ -161,10 +161,10 @@ fn view(destination: Destination, connection: Option<&Connection>) -> View {
         destination: destination.to_string(),
         kind: connection.map(|connection| connection.kind.clone()),
         state: state.as_str(),
-        resting_since: unavailable.and_then(|connection| connection.resting_since).map(db::rfc3339),
+        resting_since: unavailable.and_then(|connection| connection.circuit_open_since).map(db::rfc3339),
         reason: unavailable.and_then(|connection| connection.pause_reason.clone()),
         next_attempt_at: unavailable.and_then(|connection| connection.paused_until).map(db::rfc3339),
-        poll_fault: connection.and_then(|connection| connection.poll_fault.clone()),
+        poll_fault: connection.and_then(|connection| connection.poll_error.clone()),
         paused_since: connection.and_then(|connection| connection.paused_at).map(db::rfc3339),
     }
 }

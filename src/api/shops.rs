@@ -90,7 +90,7 @@ async fn store_event(
         Authentication::Unsigned => return Err(unsigned().into()),
         Authentication::Invalid => {
             let (message, problem) = invalid_signature(&shop, secret.is_some());
-            if shop.webhook_fault.as_ref() != Some(&message) {
+            if shop.webhook_error.as_ref() != Some(&message) {
                 set_webhook_error(state, shop, Some(message)).await.map_err(|error| problem_of(request, &error))?;
             }
             return Err(problem.into());
@@ -116,7 +116,7 @@ async fn store_event(
 
 /// Returns 200 for a correctly signed webhook, and clears an earlier signature error.
 async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
-    if shop.webhook_fault.is_some() && !shop.webhook_disabled {
+    if shop.webhook_error.is_some() && !shop.webhook_disabled {
         // Earlier webhooks were rejected, so poll for what they carried.
         state.missed.add(&shop.path);
         // Best effort: the next webhook tries again.

@@ -92,7 +92,7 @@ pub(super) fn check(config: &Config, db: &mut Db, (tenant, destination): (&str, 
         report(format!("paused until {}: {}", db::rfc3339(until), printable(reason)));
     }
     print_operator_settings(&found)?;
-    if let Some(error) = &found.poll_fault {
+    if let Some(error) = &found.poll_error {
         report(printable(error));
     }
     let now = db.now()?;

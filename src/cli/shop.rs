@@ -194,14 +194,14 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     };
     let seen_until = args.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
     let Set { secret_env: secret_name, url, api_key_env: api_key_name, .. } = args;
-    let (page_size, next_look_at) = (shop::MAX_PAGE, db.now()?);
+    let (page_size, next_poll_at) = (shop::MAX_PAGE, db.now()?);
     // The next poll finds an error again if it persists. Without polling, a webhook error is the
     // only sign that the shop may have disabled its webhooks, so it is kept.
-    let mut known = Shop { catch_up_fault: None, catch_up_fault_since: None, ..known };
+    let mut known = Shop { poll_error: None, poll_error_since: None, ..known };
     if url.is_some() {
-        (known.webhook_fault, known.webhook_fault_since, known.webhook_disabled) = (None, None, false);
+        (known.webhook_error, known.webhook_error_since, known.webhook_disabled) = (None, None, false);
     }
-    let shop = Shop { secret_name, url, api_key_name, settings, seen_until, page_size, next_look_at, ..known };
+    let shop = Shop { secret_name, url, api_key_name, settings, seen_until, page_size, next_poll_at, ..known };
     if shop.url.is_some() {
         ShopApis::new(config).open(&shop)?;
         if let Some(from) = args.from {

@@ -213,10 +213,10 @@ fn move_message(
         .set((
             outbox::state.eq(state),
             outbox::next_attempt_at.eq(now),
-            outbox::spent.eq(0),
-            outbox::spent_since.eq(None::<db::Timestamp>),
-            outbox::resend_asked.eq(i32::from(state == State::Waiting)),
-            outbox::elsewhere.eq(0),
+            outbox::counted_attempts.eq(0),
+            outbox::failing_since.eq(None::<db::Timestamp>),
+            outbox::resend_requested.eq(i32::from(state == State::Waiting)),
+            outbox::destination_changed.eq(0),
         ))
         .execute(conn))?;
     Ok(())

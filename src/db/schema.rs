@@ -67,7 +67,8 @@ diesel::table! {
         reply_content_type -> Text,
         reply_location -> Nullable<Text>,
         reply_body -> Nullable<Text>,
-        member_digests -> Nullable<Text>,
+        #[sql_name = "member_digests"]
+        field_digests -> Nullable<Text>,
         trace_id -> Text,
         created_at -> Timestamp,
         updated_at -> Timestamp,
@@ -139,14 +140,18 @@ diesel::table! {
         created_at -> Timestamp,
         next_attempt_at -> Timestamp,
         attempts -> Integer,
-        spent -> Integer,
-        spent_since -> Nullable<Timestamp>,
+        #[sql_name = "spent"]
+        counted_attempts -> Integer,
+        #[sql_name = "spent_since"]
+        failing_since -> Nullable<Timestamp>,
         lease_token -> Nullable<Text>,
         unknown_since -> Nullable<Timestamp>,
-        resend_asked -> Integer,
+        #[sql_name = "resend_asked"]
+        resend_requested -> Integer,
         last_outcome -> Nullable<Text>,
         trace_id -> Text,
-        elsewhere -> Integer,
+        #[sql_name = "elsewhere"]
+        destination_changed -> Integer,
         traceparent -> Text,
     }
 }
@@ -179,12 +184,14 @@ diesel::table! {
         pause_reason -> Nullable<Text>,
         created_at -> Timestamp,
         updated_at -> Timestamp,
-        resting_since -> Nullable<Timestamp>,
+        #[sql_name = "resting_since"]
+        circuit_open_since -> Nullable<Timestamp>,
         pause_outcome -> Nullable<Text>,
         restored_at -> Nullable<Timestamp>,
         next_poll_at -> Nullable<Timestamp>,
         polled_until -> Nullable<Timestamp>,
-        poll_fault -> Nullable<Text>,
+        #[sql_name = "poll_fault"]
+        poll_error -> Nullable<Text>,
         stalled_at -> Nullable<Timestamp>,
         mappings -> Text,
         paused_at -> Nullable<Timestamp>,
@@ -325,13 +332,18 @@ diesel::table! {
         settings -> Text,
         key_hash -> Text,
         paused_at -> Nullable<Timestamp>,
-        next_look_at -> Timestamp,
+        #[sql_name = "next_look_at"]
+        next_poll_at -> Timestamp,
         seen_until -> Timestamp,
         created_at -> Timestamp,
-        webhook_fault -> Nullable<Text>,
-        webhook_fault_since -> Nullable<Timestamp>,
-        catch_up_fault -> Nullable<Text>,
-        catch_up_fault_since -> Nullable<Timestamp>,
+        #[sql_name = "webhook_fault"]
+        webhook_error -> Nullable<Text>,
+        #[sql_name = "webhook_fault_since"]
+        webhook_error_since -> Nullable<Timestamp>,
+        #[sql_name = "catch_up_fault"]
+        poll_error -> Nullable<Text>,
+        #[sql_name = "catch_up_fault_since"]
+        poll_error_since -> Nullable<Timestamp>,
         page_size -> Integer,
         compared_until -> Nullable<Timestamp>,
         webhook_disabled -> Bool,

@@ -67,7 +67,7 @@ pub struct DeadLetter {
     /// retry cannot create a duplicate.
     pub unknown_since: Option<db::Timestamp>,
     /// Whether it may have arrived at a previously connected ERP, which only an operator can check.
-    pub elsewhere: bool,
+    pub destination_changed: bool,
     /// What the last attempt found no product or tax for.
     pub unmapped: Option<Source>,
 }
@@ -78,7 +78,7 @@ impl DeadLetter {
     pub fn code(&self) -> DeadLetterCode {
         match self.last_outcome {
             _ if self.reason == Reason::Rejected => DeadLetterCode::OrderRejected,
-            _ if self.unknown_since.is_some() && self.elsewhere => DeadLetterCode::DestinationChanged,
+            _ if self.unknown_since.is_some() && self.destination_changed => DeadLetterCode::DestinationChanged,
             Some(Outcome::Conflict) => DeadLetterCode::Conflict,
             _ if self.unknown_since.is_some() => DeadLetterCode::OutcomeUnknown,
             Some(Outcome::Rejected) => DeadLetterCode::MessageRejected,
@@ -230,8 +230,8 @@ fn rejected(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<F
     Ok(found.collect())
 }
 
-/// A message's kind, `unknown_since` and `elsewhere`, and its last attempt's outcome, detail and
-/// missing mapping.
+/// A message's kind, `unknown_since` and `destination_changed`, and its last attempt's outcome,
+/// detail and missing mapping.
 type Message = (Kind, Option<db::Timestamp>, i32, Option<Outcome>, Option<String>, Option<String>);
 
 /// The messages of these operations.
@@ -250,7 +250,7 @@ fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<Hash
             (
                 outbox::kind,
                 outbox::unknown_since,
-                outbox::elsewhere,
+                outbox::destination_changed,
                 attempts::outcome.nullable(),
                 attempts::detail.nullable(),
                 attempts::unmapped.nullable(),
@@ -264,14 +264,15 @@ impl Found {
     fn with_message(self, message: Option<Message>) -> DeadLetter {
         let Found { since, reason, operation_id, order_id } = self;
         // A rejected order outlives its idempotency key, but its message is deleted with the key.
-        let (kind, unknown_since, elsewhere, last_outcome, detail, unmapped) = message.unwrap_or_else(|| {
+        let (kind, unknown_since, destination_changed, last_outcome, detail, unmapped) = message.unwrap_or_else(|| {
             let detail = "the ERP rejected it; its error message expired with the idempotency key";
             (Kind::Erp(MessageType::OrderCreated), None, 0, Some(Outcome::Rejected), Some(detail.to_owned()), None)
         });
         // Only a message that is held back by a failed export is listed without an attempt.
         let held_back = || "it was not sent, because the ERP does not have its order".to_owned();
         let detail = detail.unwrap_or_else(held_back);
-        let (elsewhere, unmapped) = (elsewhere != 0, unmapped.as_deref().and_then(Source::from_text));
+        let (destination_changed, unmapped) =
+            (destination_changed != 0, unmapped.as_deref().and_then(Source::from_text));
         DeadLetter {
             since,
             reason,
@@ -281,7 +282,7 @@ impl Found {
             last_outcome,
             detail,
             unknown_since,
-            elsewhere,
+            destination_changed,
             unmapped,
         }
     }

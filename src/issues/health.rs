@@ -138,10 +138,10 @@ fn outgoing(db: &mut Db, tenant_id: &str, destination: Destination, all: &[Conne
     let last_error = connection.last_error.clone().map(|error| (error, connection.last_error_at));
     let (state, since, error) = match connection {
         Connection { paused_at: Some(since), .. } => (State::Paused, Some(*since), last_error),
-        Connection { paused_until: Some(_), resting_since, pause_reason, last_error_at, .. } => {
-            (State::Unavailable, *resting_since, pause_reason.clone().map(|reason| (reason, *last_error_at)))
+        Connection { paused_until: Some(_), circuit_open_since, pause_reason, last_error_at, .. } => {
+            (State::Unavailable, *circuit_open_since, pause_reason.clone().map(|reason| (reason, *last_error_at)))
         }
-        Connection { poll_fault: Some(error), polled_until, .. } => {
+        Connection { poll_error: Some(error), polled_until, .. } => {
             (State::Failing, *polled_until, Some((error.clone(), None)))
         }
         _ => (State::Healthy, Some(connection.updated_at), last_error),

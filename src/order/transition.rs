@@ -219,8 +219,8 @@ impl Context<'_> {
     /// only now that the ERP can no longer decline. Returns whether it does.
     fn complete_cancellation(&mut self, operation_id: Option<&str>) -> Result<bool, DbError> {
         self.set_order(order::Status::Cancelled)?;
-        let is_news = self.order.cancelled_by == Some(CancelledBy::Operator);
-        let Some(operation_id) = operation_id.filter(|_| is_news) else { return Ok(false) };
+        let must_notify_shop = self.order.cancelled_by == Some(CancelledBy::Operator);
+        let Some(operation_id) = operation_id.filter(|_| must_notify_shop) else { return Ok(false) };
         let (tenant_id, trace_id, now) = (self.tenant_id, self.trace_id, self.now);
         let cause = outbox::Cause { tenant_id, operation_id, trace_id, now, has_erp: true };
         lifecycle::announce_cancellation(self.db, cause, self.order)

@@ -160,9 +160,9 @@ pub struct Leased {
     /// The number of this attempt, from 1.
     pub number: i32,
     /// How many earlier attempts count against the retry budget.
-    pub spent: i32,
+    pub counted_attempts: i32,
     /// When the first attempt failed. The time limit of the retry budget starts here.
-    pub spent_since: Option<Timestamp>,
+    pub failing_since: Option<Timestamp>,
     /// Since when the destination may have the message. `None` if it certainly does not.
     pub unknown_since: Option<Timestamp>,
     /// When a lookup first found nothing after `unknown_since`.
@@ -172,9 +172,9 @@ pub struct Leased {
     /// When the database was last restored from a backup.
     pub restored_at: Option<Timestamp>,
     /// Whether an operator allowed this attempt to resend without a lookup.
-    pub resend_asked: bool,
+    pub resend_requested: bool,
     /// Whether it may have arrived at the address that the connection had before.
-    pub elsewhere: bool,
+    pub destination_changed: bool,
     /// When the lease began.
     pub leased_at: Timestamp,
     /// Whether it was taken over from an expired lease.
@@ -215,14 +215,14 @@ impl Leased {
             trace_id: String::new(),
             traceparent: String::new(),
             number: 1,
-            spent: 0,
-            spent_since: None,
+            counted_attempts: 0,
+            failing_since: None,
             unknown_since: None,
             not_found_since: None,
             stalled_at: None,
             restored_at: None,
-            resend_asked: false,
-            elsewhere: false,
+            resend_requested: false,
+            destination_changed: false,
             leased_at: Timestamp::default(),
             reclaimed: false,
             is_probe: false,

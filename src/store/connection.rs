@@ -52,7 +52,7 @@ pub struct Connection {
     /// The outcome that opened it.
     pub pause_outcome: Option<Outcome>,
     /// When the outage began. A delivery clears this; new settings do not.
-    pub resting_since: Option<db::Timestamp>,
+    pub circuit_open_since: Option<db::Timestamp>,
     /// The last failure that counted against the connection. It stays after an outage.
     pub last_error: Option<String>,
     /// When that was.
@@ -65,7 +65,7 @@ pub struct Connection {
     /// Up to when the ERP's shipments and cancellations have been fetched.
     pub polled_until: Option<db::Timestamp>,
     /// Why the last poll of the ERP failed, for operators. Delivery is not affected.
-    pub poll_fault: Option<String>,
+    pub poll_error: Option<String>,
     /// When an operator created or last changed it.
     pub created_at: db::Timestamp,
     /// When its settings, its pause or its circuit breaker last changed.
@@ -124,7 +124,7 @@ pub fn unavailable(db: &mut Db) -> Result<Vec<Outage>, DbError> {
         .select((
             connections::tenant_id,
             connections::destination,
-            connections::resting_since,
+            connections::circuit_open_since,
             connections::updated_at,
             connections::pause_outcome,
         ))
@@ -180,13 +180,13 @@ impl Connection {
             paused_until: None,
             pause_reason: None,
             pause_outcome: None,
-            resting_since: None,
+            circuit_open_since: None,
             last_error: None,
             last_error_at: None,
             stalled_at: None,
             restored_at: None,
             polled_until: None,
-            poll_fault: None,
+            poll_error: None,
             created_at: db::Timestamp::default(),
             updated_at: db::Timestamp::default(),
         }
@@ -218,7 +218,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::options.eq(&wanted.options),
         connections::mappings.eq(&same_kind.unwrap_or(wanted).mappings),
         connections::paused_at.eq(same_kind.and_then(|before| before.paused_at)),
-        connections::resting_since.eq(before.as_ref().and_then(|before| before.resting_since)),
+        connections::circuit_open_since.eq(before.as_ref().and_then(|before| before.circuit_open_since)),
         connections::stalled_at.eq(before.as_ref().and_then(|before| before.stalled_at)),
         connections::restored_at.eq(before.as_ref().and_then(|before| before.restored_at)),
         connections::polled_until.eq(same_kind.and_then(|before| before.polled_until)),
@@ -264,7 +264,7 @@ pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) ->
             connections::paused_until.eq(connection.paused_until),
             connections::pause_reason.eq(&connection.pause_reason),
             connections::pause_outcome.eq(connection.pause_outcome),
-            connections::resting_since.eq(connection.resting_since),
+            connections::circuit_open_since.eq(connection.circuit_open_since),
             connections::last_error.eq(&connection.last_error),
             connections::last_error_at.eq(connection.last_error_at),
             connections::stalled_at.eq(connection.stalled_at),
@@ -288,7 +288,7 @@ pub fn resume_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
 /// Logs the start and the end of an outage, once each.
 pub fn log_breaker(before: &Connection, after: &Connection) {
     let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
-    match (before.resting_since, after.resting_since) {
+    match (before.circuit_open_since, after.circuit_open_since) {
         (since, Some(now)) if since != Some(now) => log::warn!(
             target: CONNECTION_LOG,
             tenant:% = tenant_id, destination:%, state = "resting",

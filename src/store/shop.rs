@@ -53,21 +53,21 @@ pub struct Shop {
     /// Since when its events are stored but not processed.
     pub paused_at: Option<Timestamp>,
     /// When it is polled next.
-    pub next_look_at: Timestamp,
+    pub next_poll_at: Timestamp,
     /// The cursor of the poll, by the shop's clock.
     pub seen_until: Timestamp,
     /// When it was first connected.
     pub created_at: Timestamp,
     /// Why its webhooks do not arrive, for the operator.
-    pub webhook_fault: Option<String>,
+    pub webhook_error: Option<String>,
     /// When that began.
-    pub webhook_fault_since: Option<Timestamp>,
+    pub webhook_error_since: Option<Timestamp>,
     /// Whether the error is that the shop has disabled a webhook. Only a poll clears it.
     pub webhook_disabled: bool,
     /// Why its last poll failed, for the operator.
-    pub catch_up_fault: Option<String>,
+    pub poll_error: Option<String>,
     /// When polls began to fail.
-    pub catch_up_fault_since: Option<Timestamp>,
+    pub poll_error_since: Option<Timestamp>,
     /// The page size of its polls, reduced while the shop is slow.
     pub page_size: i32,
     /// The `created_at` of the last open order that was compared with the shop.
@@ -94,8 +94,8 @@ impl Shop {
     /// The current errors of its webhooks and its poll, each with its start time.
     pub fn errors(&self) -> impl Iterator<Item = (Intake, &str, Timestamp)> {
         let all = [
-            (Intake::Webhook, &self.webhook_fault, self.webhook_fault_since),
-            (Intake::CatchUp, &self.catch_up_fault, self.catch_up_fault_since),
+            (Intake::Webhook, &self.webhook_error, self.webhook_error_since),
+            (Intake::CatchUp, &self.poll_error, self.poll_error_since),
         ];
         all.into_iter().filter_map(|(intake, error, since)| Some((intake, error.as_deref()?, since?)))
     }
@@ -163,14 +163,14 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: &str, secret_n
         url: None,
         settings: "{}".to_owned(),
         paused_at: None,
-        next_look_at: now,
+        next_poll_at: now,
         seen_until: now,
         created_at: now,
-        webhook_fault: None,
-        webhook_fault_since: None,
+        webhook_error: None,
+        webhook_error_since: None,
         webhook_disabled: false,
-        catch_up_fault: None,
-        catch_up_fault_since: None,
+        poll_error: None,
+        poll_error_since: None,
         page_size: MAX_PAGE,
         compared_until: None,
     })
@@ -191,7 +191,7 @@ pub fn set_paused(
     paused_at: Option<Timestamp>,
 ) -> Result<bool, DbError> {
     // It is polled as soon as it is resumed: the polls after an outage skip paused shops.
-    let values = (shops::paused_at.eq(paused_at), shops::next_look_at.eq(db.now()?));
+    let values = (shops::paused_at.eq(paused_at), shops::next_poll_at.eq(db.now()?));
     Ok(on_db!(db, conn => diesel::update(shops::table.find((tenant_id, channel))).set(values).execute(conn))? == 1)
 }
 
@@ -250,7 +250,7 @@ pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
     Ok(on_db!(db, conn => shops::table
         .filter(shops::url.is_not_null())
         .filter(shops::paused_at.is_null())
-        .filter(shops::next_look_at.le(now))
+        .filter(shops::next_poll_at.le(now))
         .select(Shop::as_select())
         .load(conn))?)
 }
@@ -259,9 +259,9 @@ pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
 /// process was first.
 pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option<Shop>, DbError> {
     let now = db.now()?;
-    let due = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.le(now));
+    let due = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_poll_at.le(now));
     Ok(on_db!(db, conn => diesel::update(due)
-        .set(shops::next_look_at.eq(now + interval))
+        .set(shops::next_poll_at.eq(now + interval))
         .returning(Shop::as_select())
         .get_result(conn)
         .optional())?)
@@ -270,8 +270,8 @@ pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option
 /// Schedules a poll after `delay`, unless one is due earlier.
 pub fn poll_after(db: &mut Db, shop: &Shop, delay: Duration) -> Result<(), DbError> {
     let at = db.now()? + delay;
-    let later = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.gt(at));
-    on_db!(db, conn => diesel::update(later).set(shops::next_look_at.eq(at)).execute(conn))?;
+    let later = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_poll_at.gt(at));
+    on_db!(db, conn => diesel::update(later).set(shops::next_poll_at.eq(at)).execute(conn))?;
     Ok(())
 }
 
@@ -300,12 +300,12 @@ pub fn set_page_size(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbE
 /// Sets or clears the webhook error. `disabled` is the new [`Shop::webhook_disabled`].
 pub fn set_webhook_error(db: &mut Db, shop: &Shop, error: Option<&str>, disabled: bool) -> Result<(), DbError> {
     let error = error.map(connector::outcome::storable);
-    if shop.webhook_fault == error {
+    if shop.webhook_error == error {
         return Ok(());
     }
-    let since = if error.is_some() { Some(shop.webhook_fault_since.unwrap_or(db.now()?)) } else { None };
+    let since = if error.is_some() { Some(shop.webhook_error_since.unwrap_or(db.now()?)) } else { None };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
-        .set((shops::webhook_fault.eq(error), shops::webhook_fault_since.eq(since), shops::webhook_disabled.eq(disabled)))
+        .set((shops::webhook_error.eq(error), shops::webhook_error_since.eq(since), shops::webhook_disabled.eq(disabled)))
         .execute(conn))?;
     Ok(())
 }
@@ -313,12 +313,12 @@ pub fn set_webhook_error(db: &mut Db, shop: &Shop, error: Option<&str>, disabled
 /// Sets or clears the poll error.
 pub fn set_poll_error(db: &mut Db, shop: &Shop, error: Option<&str>) -> Result<(), DbError> {
     let error = error.map(connector::outcome::storable);
-    if shop.catch_up_fault == error {
+    if shop.poll_error == error {
         return Ok(());
     }
-    let since = if error.is_some() { Some(shop.catch_up_fault_since.unwrap_or(db.now()?)) } else { None };
+    let since = if error.is_some() { Some(shop.poll_error_since.unwrap_or(db.now()?)) } else { None };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
-        .set((shops::catch_up_fault.eq(error), shops::catch_up_fault_since.eq(since)))
+        .set((shops::poll_error.eq(error), shops::poll_error_since.eq(since)))
         .execute(conn))?;
     Ok(())
 }

@@ -142,7 +142,7 @@ impl ErpPoller {
         let poll_error = Box::pin(self.sync_changes(&erp, since - OVERLAP, &mut progress)).await.err();
         let poll_error =
             poll_error.map(|error| format!("Cannot fetch shipments and cancellations from the ERP: {error}"));
-        if let (Some(poll_error), None) = (&poll_error, &erp.poll_fault) {
+        if let (Some(poll_error), None) = (&poll_error, &erp.poll_error) {
             log::warn!(tenant = erp.tenant_id.as_str(), reason = poll_error.as_str(); "ERP poll failed");
         }
         let until = if poll_error.is_some() { since } else { progress.began };

@@ -286,10 +286,10 @@ impl Relay {
         let abort = async move { drop(is_aborted.wait_for(|is_aborted| *is_aborted).await) };
         let report = match transport {
             // A message that keeps killing its relay has a retry budget like any other.
-            _ if leased.reclaimed && leased.spent.unsigned_abs() >= self.policy.retry.attempts => {
+            _ if leased.reclaimed && leased.counted_attempts.unsigned_abs() >= self.policy.retry.attempts => {
                 Report::still_unknown("the relay stopped repeatedly while sending this message", Next::Operator)
             }
-            _ if leased.elsewhere => {
+            _ if leased.destination_changed => {
                 let detail = "it may have arrived at the address that was connected before; look there first";
                 Report::still_unknown(detail, Next::Operator)
             }

@@ -258,7 +258,7 @@ pub struct Outgoing {
     /// The number of this attempt, from 1.
     pub number: i32,
     /// The earlier attempts that counted against the retry budget. Probes during an outage do not.
-    pub spent: i32,
+    pub counted_attempts: i32,
     /// The time of this attempt.
     pub now: Timestamp,
     /// When our database was last restored from a backup, which may have lost earlier deliveries.
@@ -283,7 +283,7 @@ impl Outgoing {
             payload: payload.to_owned(),
             content: Content::read(&document),
             number,
-            spent: 0,
+            counted_attempts: 0,
             now,
             restored_at: None,
             settled_at: None,

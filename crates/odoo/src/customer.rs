@@ -152,7 +152,7 @@ impl Session<'_> {
         // notes. A transient error says nothing about the number.
         let is_checked = match &reply {
             Ok(Reply::Rejected(text)) => !is_transient(text),
-            Err(Failure::Crashed(_)) => delivery.spent >= CRASH_ATTEMPTS,
+            Err(Failure::Crashed(_)) => delivery.counted_attempts >= CRASH_ATTEMPTS,
             _ => false,
         };
         if is_checked && row.iter().any(|(column, _)| *column == "vat") {

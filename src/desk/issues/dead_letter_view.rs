@@ -126,7 +126,7 @@ impl DeadLetterView {
     /// Where the operator looks for a message that may have arrived.
     pub fn receiver(&self) -> &'static str {
         match self.dead_letter.kind {
-            Kind::Erp(_) if self.dead_letter.elsewhere => "the previous ERP",
+            Kind::Erp(_) if self.dead_letter.destination_changed => "the previous ERP",
             Kind::Erp(_) => "the ERP",
             Kind::Mail => "the mail server's log",
             Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => "the shop",

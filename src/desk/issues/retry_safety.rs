@@ -42,7 +42,7 @@ impl RetrySafety {
         let is_unknown = dead_letter.unknown_since.is_some();
         match (dead_letter.last_outcome, how) {
             (_, Some(Verification::Manual) | None) if is_unknown => RetrySafety::CheckManually,
-            _ if is_unknown && dead_letter.elsewhere => RetrySafety::CheckManually,
+            _ if is_unknown && dead_letter.destination_changed => RetrySafety::CheckManually,
             (Some(Outcome::Conflict), _) if dead_letter.unmapped.is_some() => RetrySafety::NeedsMapping,
             (Some(Outcome::Conflict), _) => RetrySafety::Conflict,
             (_, Some(Verification::Resend)) if is_unknown => RetrySafety::Deduplicated,
@@ -134,7 +134,7 @@ mod tests {
             last_outcome: Some(last_outcome),
             detail: String::new(),
             unknown_since: in_doubt.then(Timestamp::default),
-            elsewhere: false,
+            destination_changed: false,
             unmapped: None,
         }
     }
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_message_possibly_at_a_previous_erp_needs_a_manual_check() {
         let order = Kind::Erp(MessageType::OrderCreated);
-        let dead_letter = DeadLetter { elsewhere: true, ..dead_letter(order, Outcome::Unknown, true) };
+        let dead_letter = DeadLetter { destination_changed: true, ..dead_letter(order, Outcome::Unknown, true) };
         assert_eq!(
             RetrySafety::of(&dead_letter, Status::Accepted, Some(Verification::LookupThenSend)),
             RetrySafety::CheckManually

@@ -7,7 +7,7 @@ use diesel::prelude::*;
 
 use super::{Connection, Destination};
 use crate::db::schema::connections::{
-    destination, kind, next_poll_at, paused_at, poll_fault, polled_until, table, tenant_id,
+    destination, kind, next_poll_at, paused_at, poll_error, polled_until, table, tenant_id,
 };
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
@@ -62,7 +62,7 @@ pub fn end(
 ) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
         .filter(polled_until.eq(since))
-        .set((polled_until.eq(until), poll_fault.eq(error.map(super::outcome::storable))))
+        .set((polled_until.eq(until), poll_error.eq(error.map(super::outcome::storable))))
         .execute(conn))?;
     Ok(())
 }

@@ -73,7 +73,7 @@ fn lock(paths: &Mutex<HashSet<String>>) -> MutexGuard<'_, HashSet<String>> {
 }
 
 fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<String>, DbError> {
-    let failing = shops::table.filter(shops::path.eq_any(&paths)).filter(shops::catch_up_fault.is_not_null());
+    let failing = shops::table.filter(shops::path.eq_any(&paths)).filter(shops::poll_error.is_not_null());
     let failing: Vec<String> = on_db!(db, conn => failing.select(shops::path).load(conn))?;
     paths.retain(|path| !failing.contains(path));
     Ok(paths)
@@ -83,7 +83,7 @@ fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<St
 pub(crate) fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), DbError> {
     let now = db.now()?;
     on_db!(db, conn => {
-        let mut update = diesel::update(shops::table).set(shops::next_look_at.eq(now)).into_boxed();
+        let mut update = diesel::update(shops::table).set(shops::next_poll_at.eq(now)).into_boxed();
         if let Some(paths) = only {
             update = update.filter(shops::path.eq_any(paths));
         }

@@ -85,7 +85,7 @@ impl Inbox {
             let api = self.apis.open(&shop)?;
             Poll { inbox: self, shop: &shop, connector: connector_of(&shop)?, api: &*api }.run().await
         };
-        let failing_for = shop.catch_up_fault_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
+        let failing_for = shop.poll_error_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
         let (poll_error, delay) = match Box::pin(result).await {
             Ok(has_more) => (None, has_more.then_some(Duration::ZERO)),
             Err(PollError::Db(error)) => return Err(error),
@@ -239,7 +239,7 @@ impl Poll<'_> {
             let (order_id, snapshot) = (self.connector.order_id(payload), self.parse(payload));
             newest = newest.max(snapshot.as_ref().and_then(|snapshot| snapshot.modified_at).filter(|at| *at < now));
             if let Some(order_id) = &order_id
-                && !self.is_news(order_id, payload, snapshot).await?
+                && !self.has_changed(order_id, payload, snapshot).await?
             {
                 continue;
             }
@@ -254,7 +254,7 @@ impl Poll<'_> {
     }
 
     /// Polls overlap each other and the webhooks, so most of what they find is known.
-    async fn is_news(&self, order_id: &str, payload: &str, polled: Option<Snapshot>) -> Result<bool, DbError> {
+    async fn has_changed(&self, order_id: &str, payload: &str, polled: Option<Snapshot>) -> Result<bool, DbError> {
         let key = self.shop.order_key(order_id);
         let known =
             self.inbox.read(self.shop, move |db, _| Ok((events::latest(db, &key)?, snapshots::find(db, &key)?)));

@@ -60,8 +60,9 @@ pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced
     for connection in &facts.connections {
         let has_lasted = connection.since.is_none_or(|since| since + facts.delay <= facts.now);
         let id = connection.id.to_string();
-        let is_news = connection.state.is_down() && has_lasted && !is_consequence(&connection.id, known, facts);
-        if is_news && announced.down.insert(id.clone()) {
+        let needs_notification =
+            connection.state.is_down() && has_lasted && !is_consequence(&connection.id, known, facts);
+        if needs_notification && announced.down.insert(id.clone()) {
             news.push(outage(connection));
         } else if connection.state == State::Healthy && announced.down.remove(&id) {
             news.push(recovery(connection));
@@ -166,7 +167,7 @@ mod tests {
             last_outcome: Some(Outcome::Rejected),
             detail: "Jana Novak has no street".to_owned(),
             unknown_since: None,
-            elsewhere: false,
+            destination_changed: false,
             unmapped: None,
         })
     }

@@ -24,7 +24,7 @@ pub fn mark_outcomes_unknown(db: &mut Db, tenant_id: &str, now: db::Timestamp) -
             outbox::unknown_since.eq(now),
             outbox::last_outcome.eq(Outcome::Unknown),
             // An operator's permission to resend predates the restore.
-            outbox::resend_asked.eq(0),
+            outbox::resend_requested.eq(0),
         ))
         .execute(conn));
     Ok(marked?)

@@ -123,7 +123,7 @@ impl Signal {
             // Some orders crash the ERP every time, and must not block the others.
             (FailureKind::NotSent, _) if matches!(failure, Failure::Crashed(_)) => Signal::Responded,
             (FailureKind::NotSent, _) => report.retry_after(&policy.retry).map_or(Signal::Failed, Signal::Throttled),
-            (FailureKind::Unknown, _) if leased.spent_since.is_some() => Signal::FailedAgain,
+            (FailureKind::Unknown, _) if leased.failing_since.is_some() => Signal::FailedAgain,
             (FailureKind::Unknown, _) => Signal::Failed,
         })
     }
@@ -149,7 +149,7 @@ pub(super) fn update(
             connection.pause_outcome = cause.map(Outcome::of);
             connection.pause_reason = cause.map(outcome::detail);
         }
-        connection.resting_since = match connection.resting_since {
+        connection.circuit_open_since = match connection.circuit_open_since {
             _ if after.failures == 0 && after.open_until.is_none() => None,
             Some(since) if since >= connection.created_at => Some(since),
             // An outage that began before the connection was reconfigured counts as a new one.

@@ -59,7 +59,7 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
         on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(its_messages())
             .filter(outbox::state.eq(State::Leased)))
-            .set(outbox::elsewhere.eq(1))
+            .set(outbox::destination_changed.eq(1))
             .execute(conn))?;
         if wanted.kind == NO_ERP {
             // These messages will be withdrawn, so there is nothing to wait for.
@@ -74,7 +74,7 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
             .filter(its_messages())
             .filter(outbox::state.eq(State::Waiting))
             .filter(outbox::unknown_since.is_not_null()))
-            .set((outbox::elsewhere.eq(1), outbox::next_attempt_at.eq(now)))
+            .set((outbox::destination_changed.eq(1), outbox::next_attempt_at.eq(now)))
             .execute(conn));
         Ok(unknown?)
     })

@@ -124,10 +124,10 @@ impl<T: Transport> Attempt<'_, T> {
     /// Checks that the destination is up, in the cases where losing the response to the message
     /// itself would be expensive.
     async fn check_health(&self) -> Result<(), Failure> {
-        let Leased { is_probe, unknown_since, resend_asked, .. } = *self.leased;
+        let Leased { is_probe, unknown_since, resend_requested, .. } = *self.leased;
         let is_needed = match self.verification {
             // The destination is probably still down, and a lost response would need an operator.
-            Verification::Manual => is_probe && (unknown_since.is_none() || resend_asked),
+            Verification::Manual => is_probe && (unknown_since.is_none() || resend_requested),
             // Another lost response could not tell an outage from a poison message, and would
             // use up the retry budget.
             Verification::Resend => unknown_since.is_some(),
@@ -202,7 +202,7 @@ impl<T: Transport> Attempt<'_, T> {
     async fn verify(&self, window_end: Timestamp) -> ControlFlow<Report> {
         match self.verification {
             Verification::Resend => return ControlFlow::Continue(()),
-            Verification::Manual if self.leased.resend_asked => return ControlFlow::Continue(()),
+            Verification::Manual if self.leased.resend_requested => return ControlFlow::Continue(()),
             Verification::Manual => {
                 let detail = "only an operator can find out whether it arrived";
                 return ControlFlow::Break(Report::still_unknown(detail, Next::Operator));

@@ -51,11 +51,11 @@ struct Candidate {
     state: State,
     next_attempt_at: Timestamp,
     attempts: i32,
-    spent: i32,
-    spent_since: Option<Timestamp>,
+    counted_attempts: i32,
+    failing_since: Option<Timestamp>,
     unknown_since: Option<Timestamp>,
-    resend_asked: i32,
-    elsewhere: i32,
+    resend_requested: i32,
+    destination_changed: i32,
     trace_id: String,
     traceparent: String,
 }
@@ -226,11 +226,12 @@ fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timesta
     attempt::end(db, tenant_id, slice::from_ref(&lost.message_id), &ending, lease_end)?;
     // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead,
     // the other relay is alive and its request is still in flight.
-    let (spent, spent_since, unknown_since) = (lost.spent + 1, lost.spent_since.or(Some(lease_end)), Some(now));
+    let (counted_attempts, failing_since, unknown_since) =
+        (lost.counted_attempts + 1, lost.failing_since.or(Some(lease_end)), Some(now));
     on_db!(db, conn => diesel::update(outbox::table.find((tenant_id, &lost.message_id)))
-        .set((outbox::spent.eq(spent), outbox::spent_since.eq(spent_since), outbox::unknown_since.eq(unknown_since)))
+        .set((outbox::counted_attempts.eq(counted_attempts), outbox::failing_since.eq(failing_since), outbox::unknown_since.eq(unknown_since)))
         .execute(conn))?;
-    Ok(Candidate { spent, spent_since, unknown_since, ..lost })
+    Ok(Candidate { counted_attempts, failing_since, unknown_since, ..lost })
 }
 
 /// Marks the chosen messages as leased, and inserts an attempt for each.
@@ -259,9 +260,9 @@ fn begin_attempts(
             outbox::attempts.eq(outbox::attempts + 1),
             // An operator's permission to resend covers one attempt. A relay that dies may have
             // used it.
-            outbox::resend_asked.eq(0),
-            outbox::elsewhere.eq(case_when(outbox::unknown_since.is_null(), 0.into_sql::<Integer>())
-                .otherwise(outbox::elsewhere)),
+            outbox::resend_requested.eq(0),
+            outbox::destination_changed.eq(case_when(outbox::unknown_since.is_null(), 0.into_sql::<Integer>())
+                .otherwise(outbox::destination_changed)),
         ))
         .returning((outbox::message_id, outbox::payload))
         .get_results(conn))?;
@@ -279,15 +280,15 @@ fn begin_attempts(
         trace_id: candidate.trace_id,
         traceparent: candidate.traceparent,
         number: candidate.attempts + 1,
-        spent: candidate.spent,
+        counted_attempts: candidate.counted_attempts,
         // A time in the future was written by a wrong clock.
-        spent_since: candidate.spent_since.map(|since| since.min(now)),
+        failing_since: candidate.failing_since.map(|since| since.min(now)),
         unknown_since: candidate.unknown_since.map(|since| since.min(now)),
         stalled_at: connection.stalled_at.filter(|at| *at <= now),
         not_found_since: None,
         restored_at: connection.restored_at,
-        resend_asked: candidate.resend_asked != 0,
-        elsewhere: candidate.elsewhere != 0 && candidate.unknown_since.is_some(),
+        resend_requested: candidate.resend_requested != 0,
+        destination_changed: candidate.destination_changed != 0 && candidate.unknown_since.is_some(),
         leased_at: now,
         reclaimed: candidate.state == State::Leased,
         is_probe,

@@ -177,10 +177,10 @@ struct MessageChange {
     state: State,
     lease_token: Option<&'static str>,
     next_attempt_at: Timestamp,
-    spent: i32,
-    spent_since: Option<Timestamp>,
+    counted_attempts: i32,
+    failing_since: Option<Timestamp>,
     unknown_since: Option<Timestamp>,
-    resend_asked: i32,
+    resend_requested: i32,
     last_outcome: Outcome,
 }
 
@@ -194,10 +194,10 @@ impl MessageChange {
             state: plan.state,
             lease_token: None,
             next_attempt_at: plan.next_attempt_at,
-            spent: leased.spent + i32::from(plan.counts),
-            spent_since: leased.spent_since.or(starts_budget.then_some(now)),
+            counted_attempts: leased.counted_attempts + i32::from(plan.counts),
+            failing_since: leased.failing_since.or(starts_budget.then_some(now)),
             unknown_since: plan.unknown_since,
-            resend_asked: i32::from(leased.resend_asked && had_no_effect),
+            resend_requested: i32::from(leased.resend_requested && had_no_effect),
             last_outcome: Outcome::of(result),
         }
     }

@@ -57,11 +57,12 @@ pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: J
         FailureKind::NotSent | FailureKind::Unknown => {
             // While the destination is known to be down, only the budget's time limit runs.
             let counts = !leased.is_probe && report.retry_after(&policy.retry).is_none();
-            let spent = leased.spent.unsigned_abs() + u32::from(counts);
-            if report.next == Next::Operator || is_exhausted(attempt, spent, policy, now) {
+            let counted_attempts = leased.counted_attempts.unsigned_abs() + u32::from(counts);
+            if report.next == Next::Operator || is_exhausted(attempt, counted_attempts, policy, now) {
                 return Plan { counts, ..to(State::DeadLetter) };
             }
-            let backoff = policy.backoff(if counts { spent } else { spent.min(MAX_UNCOUNTED_FAILURES) }, jitter);
+            let backoff = policy
+                .backoff(if counts { counted_attempts } else { counted_attempts.min(MAX_UNCOUNTED_FAILURES) }, jitter);
             Plan { next_attempt_at: next_attempt_at(attempt, backoff, policy, now), counts, ..to(State::Waiting) }
         }
     }
@@ -79,11 +80,11 @@ fn has_happened(kind: Kind) -> bool {
 
 /// Whether the retry budget is used up. The time limit applies only once the backoff has reached
 /// its cap: days that pass during the first few attempts mean that the service was switched off.
-fn is_exhausted(attempt: &FinishedAttempt, spent: u32, policy: &DeliveryPolicy, now: Timestamp) -> bool {
+fn is_exhausted(attempt: &FinishedAttempt, counted_attempts: u32, policy: &DeliveryPolicy, now: Timestamp) -> bool {
     let retry = &policy.retry;
-    let failures = spent.max(attempt.leased.number.unsigned_abs() / PROBES_PER_ATTEMPT);
+    let failures = counted_attempts.max(attempt.leased.number.unsigned_abs() / PROBES_PER_ATTEMPT);
     let has_tried_enough = policy.max_backoff(failures) >= retry.cap.min(retry.budget);
-    spent >= retry.attempts || (has_tried_enough && failing_for(attempt, now) >= retry.budget)
+    counted_attempts >= retry.attempts || (has_tried_enough && failing_for(attempt, now) >= retry.budget)
 }
 
 fn next_attempt_at(attempt: &FinishedAttempt, backoff: Duration, policy: &DeliveryPolicy, now: Timestamp) -> Timestamp {
@@ -101,7 +102,7 @@ fn next_attempt_at(attempt: &FinishedAttempt, backoff: Duration, policy: &Delive
 }
 
 fn failing_for(attempt: &FinishedAttempt, now: Timestamp) -> Duration {
-    attempt.leased.spent_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default()
+    attempt.leased.failing_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -136,8 +137,8 @@ mod tests {
     }
 
     /// A message with so many counted failures, the first of them `seconds` ago.
-    fn after(spent: i32, seconds: u64) -> Leased {
-        Leased { spent, number: spent + 1, spent_since: Some(ago(seconds)), ..first() }
+    fn after(counted_attempts: i32, seconds: u64) -> Leased {
+        Leased { counted_attempts, number: counted_attempts + 1, failing_since: Some(ago(seconds)), ..first() }
     }
 
     fn plan_of(leased: Leased, report: Report) -> Plan {

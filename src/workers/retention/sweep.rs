@@ -188,7 +188,7 @@ fn drop_bodies(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Re
     Ok(on_db!(db, conn => diesel::update(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::operation_id.eq_any(&found)))
-        .set((operations::reply_body.eq(&nothing), operations::member_digests.eq(&nothing)))
+        .set((operations::reply_body.eq(&nothing), operations::field_digests.eq(&nothing)))
         .execute(conn))?)
 }
 

@@ -142,9 +142,9 @@ impl Walk {
         let end = "status = 'succeeded', completed_at = created_at, replay_until = created_at, remember_until = '2100-01-01 00:00:00'";
         database.execute(&format!("UPDATE operations SET {end} WHERE {the_claim} AND completed_at IS NULL"));
         age_where(database, SPENT, &the_claim);
-        let spent = working.ask(&self.client, KEY).await;
-        self.ledger.note(operation, Code::IdempotencyKeyExpired, &spent);
-        let links = &spent.json()["links"];
+        let expired = working.ask(&self.client, KEY).await;
+        self.ledger.note(operation, Code::IdempotencyKeyExpired, &expired);
+        let links = &expired.json()["links"];
         assert!(links["self"].is_string() && links["operation"].is_string(), "{}: {links}", operation.name);
     }
 

@@ -87,9 +87,9 @@ struct Message {
     /// Whether the ERP may have it: the column `unknown_since`.
     doubt: Option<Since>,
     /// Whether an operator has allowed a resend without a lookup.
-    resend_asked: bool,
+    resend_requested: bool,
     /// The attempts that count against the budget.
-    spent: u8,
+    counted_attempts: u8,
 }
 
 /// The state of a message: `outbox::State`.
@@ -139,8 +139,8 @@ enum Relay {
 struct Lease {
     token: u8,
     doubt: Option<Since>,
-    resend_asked: bool,
-    spent: u8,
+    resend_requested: bool,
+    counted_attempts: u8,
 }
 
 /// What an attempt leaves of the doubt: `outbox::report::Uncertainty`.

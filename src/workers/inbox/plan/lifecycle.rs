@@ -125,9 +125,9 @@ impl Plan<'_> {
             && current.payment.is_some()
             && !(current.completed || current.deleted);
         // The snapshots show it, too, in case the process died after the payment or the refund.
-        let is_news = self.has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_)))
+        let has_money_changed = self.has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_)))
             || previous.as_ref().is_some_and(|was| was.payment.is_none() || was.refund_ids != current.refund_ids);
-        if is_due && is_news && !self.has_submitted(|step| matches!(step, Step::Fulfil(_))) {
+        if is_due && has_money_changed && !self.has_submitted(|step| matches!(step, Step::Fulfil(_))) {
             self.submit(Step::Fulfil(ours.version), &json!({}));
         }
     }

@@ -26,7 +26,12 @@ impl Transport for ToErp {
         let attempt = (leased.number, leased.leased_at);
         let message = Outgoing::new(&leased.message_id, &leased.payload, attempt)?;
         let settled_at = leased.settled_at(policy.settle_window);
-        Ok(Outgoing { spent: leased.spent, restored_at: leased.restored_at, settled_at, ..message })
+        Ok(Outgoing {
+            counted_attempts: leased.counted_attempts,
+            restored_at: leased.restored_at,
+            settled_at,
+            ..message
+        })
     }
 
     fn verification(&self, message: &Outgoing) -> Verification {

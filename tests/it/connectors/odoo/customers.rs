@@ -77,6 +77,9 @@ async fn vat_number_survives_races_and_failed_checks() {
 
     let odoo = FakeOdoo::start();
     odoo.script("res.partner/load", &crash);
-    gateway(&odoo).send(&Outgoing { spent: 10, ..sent }).await.expect("a number that always crashes stops no order");
+    gateway(&odoo)
+        .send(&Outgoing { counted_attempts: 10, ..sent })
+        .await
+        .expect("a number that always crashes stops no order");
     assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), json!(null));
 }

@@ -187,7 +187,7 @@ on_both_databases! {
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let none = LeasePolicy { length: Duration::ZERO, ..TERMS };
         let leased = lease_for_erp(&mut db, TENANT, none).expect("it is due").1;
-        assert!(leased[0].resend_asked, "this attempt may send");
+        assert!(leased[0].resend_requested, "this attempt may send");
         assert_eq!(relay.step().await, 1);
         assert_eq!(erp.requests("POST").len(), 1, "the next one may not");
         assert_eq!(operation(&shop, &operation_id).await["status"], "unresolved");

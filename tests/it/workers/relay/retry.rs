@@ -85,8 +85,8 @@ on_both_databases! {
         }
         make_due(&world);
         assert_eq!(one.step().await + other.step().await, 0);
-        let spent = operation(&shop, &operation_id).await;
-        assert_eq!((&spent["status"], outcomes(&spent)), (&json!("unresolved"), vec!["unavailable".to_owned(); 20]));
+        let exhausted = operation(&shop, &operation_id).await;
+        assert_eq!((&exhausted["status"], outcomes(&exhausted)), (&json!("unresolved"), vec!["unavailable".to_owned(); 20]));
         assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (20, 0));
 
         // An operator's retry has a new budget.

@@ -64,7 +64,7 @@ on_both_databases! {
         let conflict = shop.post("/v1/orders", "key-1", &order(Some("2"))).await.expect(409);
         assert_eq!(conflict.header("idempotency-expires"), None);
         age(world.database(), SPENT);
-        let spent = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
-        assert_eq!(spent.header("idempotency-expires"), None);
+        let expired = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
+        assert_eq!(expired.header("idempotency-expires"), None);
     }
 }

@@ -12,9 +12,9 @@ on_both_databases! {
         let first = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201).json();
         age(world.database(), SPENT);
         sweep(world.database(), 500);
-        let spent = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
-        assert_eq!(spent.error(), "IdempotencyKeyExpired");
-        assert_eq!(spent.json()["links"]["self"], first["links"]["self"]);
+        let expired = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
+        assert_eq!(expired.error(), "IdempotencyKeyExpired");
+        assert_eq!(expired.json()["links"]["self"], first["links"]["self"]);
 
         age(world.database(), FORGOTTEN);
         sweep(world.database(), 500);

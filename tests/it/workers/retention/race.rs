@@ -53,12 +53,12 @@ on_both_databases! {
         let shop = shop_without_erp(&world);
         make_old_orders(&world, &shop).await;
         let forgotten = in_the_cleaners_order(&world, "remember_until", 1);
-        let spent = in_the_cleaners_order(&world, "replay_until", 0);
-        assert_eq!((forgotten.len(), spent.len()), (ROUNDS / 2, ROUNDS / 2));
+        let expired = in_the_cleaners_order(&world, "replay_until", 0);
+        assert_eq!((forgotten.len(), expired.len()), (ROUNDS / 2, ROUNDS / 2));
 
         let (mut db, mut quickest) = (connect(world.database()), Duration::from_millis(5));
         let (mut keys, mut bodies) = (0, 0);
-        for (round, number) in (0..).zip(forgotten.into_iter().chain(spent)) {
+        for (round, number) in (0..).zip(forgotten.into_iter().chain(expired)) {
             let began = Instant::now();
             let head_start = quickest * (round % HEAD_STARTS) / (HEAD_STARTS - 4);
             let cleaner = actix_web::rt::task::spawn_blocking(move || {

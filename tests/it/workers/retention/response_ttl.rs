@@ -41,10 +41,10 @@ on_both_databases! {
         assert_eq!(world.rows(kept).len(), 0);
         assert_eq!(ask().await, before);
 
-        let ((status, _, spent), ..) = before;
-        assert_eq!((status, &spent["error"]), (409, &"IdempotencyKeyExpired".into()));
-        assert_eq!(spent["orderId"], first["orderId"]);
-        assert_eq!(spent["links"], first["links"]);
+        let ((status, _, expired), ..) = before;
+        assert_eq!((status, &expired["error"]), (409, &"IdempotencyKeyExpired".into()));
+        assert_eq!(expired["orderId"], first["orderId"]);
+        assert_eq!(expired["links"], first["links"]);
         assert_eq!((world.count("orders"), world.count("claims"), world.count("outbox")), (1, 1, 0));
     }
 
@@ -54,8 +54,8 @@ on_both_databases! {
         let fresh = conflict(&shop, "key-1").await.json();
         assert_eq!(fresh["details"][0]["pointer"], "/externalOrderId");
         age(world.database(), SPENT);
-        let spent = conflict(&shop, "key-1").await;
-        assert_eq!(spent.json()["details"], serde_json::Value::Null);
+        let expired = conflict(&shop, "key-1").await;
+        assert_eq!(expired.json()["details"], serde_json::Value::Null);
         assert_eq!((world.count("orders"), world.count("operations")), (1, 1));
     }
 
@@ -83,8 +83,8 @@ on_both_databases! {
         shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
         // The clock has reached the end by the time of the request, if only by nothing at all.
         end_at(0);
-        let spent = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
-        assert_eq!(spent.error(), "IdempotencyKeyExpired");
+        let expired = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
+        assert_eq!(expired.error(), "IdempotencyKeyExpired");
         assert_eq!(sweep(world.database(), 500).len(), 1);
     }
 
@@ -95,8 +95,8 @@ on_both_databases! {
         let shop = shop_without_erp(&world);
         shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
         world.database().execute("UPDATE operations SET reply_body = NULL, member_digests = NULL");
-        let spent = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
-        assert_eq!(spent.error(), "IdempotencyKeyExpired");
+        let expired = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
+        assert_eq!(expired.error(), "IdempotencyKeyExpired");
         conflict(&shop, "key-1").await;
         assert_eq!(world.count("orders"), 1);
     }

@@ -36,8 +36,9 @@ pub(super) fn of(verification: Verification) -> Vec<Property<Protocol>> {
             state.erp.orders == 1 && state.erp.requests.iter().any(|request| request.answer.is_none())
         }),
         Verification::Manual => Property::sometimes("an operator resends it", |_, state: &State| {
-            relays(state)
-                .any(|relay| matches!(relay, Relay::Asking(lease, _) if lease.resend_asked && lease.doubt.is_some()))
+            relays(state).any(
+                |relay| matches!(relay, Relay::Asking(lease, _) if lease.resend_requested && lease.doubt.is_some()),
+            )
         }),
     });
     properties

@@ -28,8 +28,8 @@ impl Model for Protocol {
                 token: 0,
                 lease_is_over: false,
                 doubt: None,
-                resend_asked: false,
-                spent: 0,
+                resend_requested: false,
+                counted_attempts: 0,
             },
             order: Order::Accepted,
             relays: [Relay::Idle; 2],
@@ -97,7 +97,8 @@ impl Model for Protocol {
             Action::CancelAtErp(agrees) => next.cancel_at_erp(agrees),
             Action::Retry => {
                 next.retries -= 1;
-                next.message = Message { place: Place::Waiting, spent: 0, resend_asked: true, ..next.message };
+                next.message =
+                    Message { place: Place::Waiting, counted_attempts: 0, resend_requested: true, ..next.message };
             }
             Action::ResolveDelivered => next.apply(Place::Delivered),
             Action::Abandon => next.apply(Place::Abandoned),
@@ -189,19 +190,19 @@ impl Protocol {
                     request.before_doubt = request.before_lease_end;
                 }
             }
-            message.spent += 1;
+            message.counted_attempts += 1;
         }
         message.place = Place::Leased;
         message.token += 1;
         message.lease_is_over = false;
-        let Message { token, doubt, resend_asked, spent, .. } = *message;
+        let Message { token, doubt, resend_requested, counted_attempts, .. } = *message;
         if !self.has(Flaw::PermissionStays) {
-            message.resend_asked = false;
+            message.resend_requested = false;
         }
         for request in &mut state.erp.requests {
             request.before_lease_end = true;
         }
-        state.relays[relay] = Relay::Leased(Lease { token, doubt, resend_asked, spent });
+        state.relays[relay] = Relay::Leased(Lease { token, doubt, resend_requested, counted_attempts });
     }
 
     fn verify(&self, state: &mut State, relay: usize) {
@@ -214,7 +215,7 @@ impl Protocol {
         let absence_counts = since.window_is_over || self.has(Flaw::AbsenceCountsAtOnce);
         match self.verification {
             Verification::Resend => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
-            Verification::Manual if lease.resend_asked => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
+            Verification::Manual if lease.resend_requested => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
             Verification::Manual => state.report(relay, Outcome::Manual, Doubt::Kept),
             _ if is_found => state.report(relay, Outcome::Taken, Doubt::None),
             Verification::LookupThenSend => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
@@ -272,14 +273,14 @@ impl Protocol {
         if report.doubt == Doubt::Arose {
             state.erp.requests.iter_mut().for_each(|request| request.before_doubt = true);
         }
-        message.resend_asked = false;
+        message.resend_requested = false;
         match report.outcome {
             Outcome::Taken => state.apply(Place::Delivered),
             Outcome::Refused => state.apply(Place::Refused),
             Outcome::Manual => message.place = Place::DeadLetter,
             Outcome::NotDelivered | Outcome::Unknown => {
-                message.spent = lease.spent + 1;
-                message.place = if message.spent < BUDGET { Place::Waiting } else { Place::DeadLetter };
+                message.counted_attempts = lease.counted_attempts + 1;
+                message.place = if message.counted_attempts < BUDGET { Place::Waiting } else { Place::DeadLetter };
             }
         }
         Some(())
