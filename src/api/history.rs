@@ -259,7 +259,8 @@ impl From<Event> for EventView {
                 EventView { by: Some(client_id), mail, ..view }
             }
             EventData::Attempt { kind, number, ended_at, outcome, detail } => {
-                let (ended_at, outcome) = (ended_at.map(db::rfc3339), outcome.map(Outcome::as_str));
+                let ended_at = ended_at.map(db::rfc3339);
+                let outcome = outcome.map(Outcome::as_str);
                 let attempt = Some(AttemptView { message: kind.as_str(), number, ended_at, outcome, detail });
                 EventView { attempt, ..view }
             }

@@ -89,7 +89,8 @@ const RETRY_AFTER_SECONDS: u64 = 1;
     security(("apiKey" = [])),
 )]
 pub async fn get_operation(reader: Reader) -> Result<HttpResponse, ApiError> {
-    let ((mut row, mut delivery), mut response) = (load(&reader).await?, HttpResponse::Ok());
+    let (mut row, mut delivery) = load(&reader).await?;
+    let mut response = HttpResponse::Ok();
     if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT))
         // The wait is only a preference (RFC 7240), so a tenant with too many long polls gets an
         // immediate response.
@@ -471,7 +472,8 @@ fn unresolved_ids(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, D
 
 /// The row at which an unindexed search stops scanning, or `None` if the list ends before it.
 fn scan_limit(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Cursor>, DbError> {
-    let (created_at, id) = (operations::created_at, operations::operation_id);
+    let created_at = operations::created_at;
+    let id = operations::operation_id;
     let found = on_db!(db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))

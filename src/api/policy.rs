@@ -155,7 +155,10 @@ fn codes(storage: Storage) -> Vec<Code> {
 /// used, because their length varies.
 fn iso_8601(duration: Duration) -> String {
     let seconds = duration.as_secs();
-    let (days, hours, minutes, seconds) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3_600 % 24;
+    let minutes = seconds / 60 % 60;
+    let seconds = seconds % 60;
     let part = |value: u64, unit: &str| if value == 0 { String::new() } else { format!("{value}{unit}") };
     let date = part(days, "D");
     let fraction = match duration.subsec_nanos() {

@@ -211,7 +211,8 @@ const REINDEX_BATCH: i64 = 100;
 /// Adds the search terms that a tenant's orders lack, because an earlier version stored them.
 /// Returns the number of orders. It is idempotent, and safe while the service runs.
 pub fn reindex(db: &mut Db, tenant_id: &str) -> Result<usize, DbError> {
-    let (mut after, mut count) = (String::new(), 0);
+    let mut after = String::new();
+    let mut count = 0;
     loop {
         let ids: Vec<String> = on_db!(&mut *db, conn => orders::table
             .filter(orders::tenant_id.eq(tenant_id))

@@ -90,8 +90,10 @@ pub async fn list_stock(reader: Reader) -> Result<HttpResponse, ApiError> {
     if after.is_none() {
         query.reject(page::CURSOR.name, "NotACursor", "Use the previous page's nextCursor, unchanged.");
     }
-    let (query, after) = (query.validate()?, after.unwrap_or_default());
-    let (since, limit) = (query.timestamp("changedSince"), query.limit());
+    let query = query.validate()?;
+    let after = after.unwrap_or_default();
+    let since = query.timestamp("changedSince");
+    let limit = query.limit();
     let mut levels = reader.query(move |db, tenant_id| stock::list(db, tenant_id, since, &after, limit + 1)).await?;
     let next_cursor = query.truncate(&mut levels, cursor_of);
     Ok(HttpResponse::Ok().json(StockPage { stock: levels.into_iter().map(StockView::from).collect(), next_cursor }))

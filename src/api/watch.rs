@@ -37,7 +37,8 @@ impl Watch {
     /// Returns once the operation's `updated_at` differs from `seen`, or at shutdown. The caller
     /// must apply a timeout.
     pub async fn changed(&self, tenant_id: &str, operation_id: &str, seen: db::Timestamp) {
-        let (mut updates, mut shutdown) = (self.subscribe(tenant_id, operation_id), self.shutdown.subscribe());
+        let mut updates = self.subscribe(tenant_id, operation_id);
+        let mut shutdown = self.shutdown.subscribe();
         // The senders live as long as `self`, so `wait_for` cannot fail.
         tokio::select! {
             _ = updates.wait_for(|updated_at| updated_at.is_some_and(|updated_at| updated_at != seen)) => {}
@@ -69,7 +70,8 @@ impl Watch {
     async fn poll_once(&self, pool: &Pool) {
         let poll_tenant = async |(tenant_id, operation_ids): (String, Vec<String>)| {
             for batch in operation_ids.chunks(BATCH) {
-                let (tenant, batch) = (tenant_id.clone(), batch.to_vec());
+                let tenant = tenant_id.clone();
+                let batch = batch.to_vec();
                 match pool.run(move |db| last_changes(db, &tenant, &batch)).await {
                     Ok(changes) => self.notify(&tenant_id, changes),
                     // Clients keep waiting. They get the error themselves if it persists until

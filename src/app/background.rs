@@ -33,7 +33,8 @@ pub(super) async fn run(
     loops: Vec<Task>,
 ) -> io::Result<()> {
     let mut tasks = JoinSet::new();
-    let ((stop, stopped), (drains, mut drained)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
+    let (stop, stopped) = oneshot::channel::<()>();
+    let (drains, mut drained) = oneshot::channel::<()>();
     let scrapes = metrics.as_ref().map(Server::handle);
     if let Some(server) = metrics {
         tasks.spawn_local(server.map(|ended| format!("the metrics server has ended: {ended:?}")));
@@ -68,7 +69,8 @@ pub(super) async fn run(
 
 /// Waits for SIGTERM or SIGINT.
 pub(super) async fn stop_signal() -> io::Result<()> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}

@@ -134,10 +134,12 @@ impl App {
         if self.relay.is_none() {
             self.state.missed.write_all(&self.state.pools.writes).await;
         }
-        let (tasks, drain) = (self.background_tasks(), self.state.config.drain);
+        let tasks = self.background_tasks();
+        let drain = self.state.config.drain;
         let relay = (self.relay, drain.min(RELAY_DRAIN), drain);
         let (requests_end, requests_ended) = oneshot::channel::<()>();
-        let (server, requests) = (self.server.handle(), self.server.inspect(|_| drop(requests_end)));
+        let server = self.server.handle();
+        let requests = self.server.inspect(|_| drop(requests_end));
         // Signals are handled only here. A server with its own handler could miss an early signal,
         // and keep running without its relay.
         let stop_requests = |()| {
@@ -166,7 +168,9 @@ impl App {
     }
 
     fn background_tasks(&self) -> Vec<Task> {
-        let (config, pools, metrics) = (&self.state.config, &self.state.pools, || self.metrics.clone().into_inner());
+        let config = &self.state.config;
+        let pools = &self.state.pools;
+        let metrics = || self.metrics.clone().into_inner();
         let mut tasks: Vec<Task> = vec![
             ("the operation watcher", Box::pin(self.state.watch.clone().run(pools.reads.clone()))),
             ("housekeeping", Box::pin(housekeeping(self.state.clone()))),
@@ -269,7 +273,9 @@ fn serve(
     state: web::Data<AppState>,
     metrics: web::Data<Metrics>,
 ) -> Result<(Server, SocketAddr), StartError> {
-    let (workers, drain, keep_alive) = (config::cores(), state.config.drain, state.config.keep_alive);
+    let workers = config::cores();
+    let drain = state.config.drain;
+    let keep_alive = state.config.keep_alive;
     let gateways = web::Data::new(gateways(&state.config));
     let app = move || {
         actix_web::App::new()

@@ -43,7 +43,8 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
-    let (url, mut db) = (&config.database, open_existing(config)?);
+    let url = &config.database;
+    let mut db = open_existing(config)?;
     match command {
         Command::Add { tenant, client, scopes, expires } => {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.trim()).collect();

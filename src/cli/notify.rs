@@ -83,7 +83,8 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
 }
 
 fn add(config: &Config, db: &mut Db, name: &RecipientName, desk_url: Option<String>) -> Result<(), CliError> {
-    let (tenant, (channel, address)) = (&name.tenant, name.address.get());
+    let tenant = &name.tenant;
+    let (channel, address) = name.address.get();
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
     }
@@ -101,7 +102,8 @@ fn add(config: &Config, db: &mut Db, name: &RecipientName, desk_url: Option<Stri
     };
     let text = "You will be notified here when orders need attention or a connection is down, and when that is over.";
     let trial = Notification { subject: "Test notification".to_owned(), paragraphs: vec![text.to_owned()] };
-    let (mail, now) = (connection::find(db, tenant, Destination::Mail)?, db.now()?);
+    let mail = connection::find(db, tenant, Destination::Mail)?;
+    let now = db.now()?;
     let notifier = Notifier::new(config, &Pools::single(&config.database, config.pool_timeout)?);
     let sent = actix_web::rt::System::new().block_on(notifier.send(&recipient, mail.as_ref(), &trial, now));
     sent.map_err(|failure| format!("the test notification failed: {}", printable(&failure.to_string())))?;

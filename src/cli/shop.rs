@@ -127,7 +127,8 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             }
         }
         Command::Pause(shop_name) => {
-            let (known, now) = (find(&mut db, &shop_name)?, db.now()?);
+            let known = find(&mut db, &shop_name)?;
+            let now = db.now()?;
             shop::set_paused(&mut db, (&known.tenant_id, &known.channel), known.paused_at.or(Some(now)))?;
         }
         Command::Resume(shop_name) => {
@@ -194,7 +195,8 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     };
     let seen_until = args.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
     let Set { secret_env: secret_name, url, api_key_env: api_key_name, .. } = args;
-    let (page_size, next_poll_at) = (shop::MAX_PAGE, db.now()?);
+    let page_size = shop::MAX_PAGE;
+    let next_poll_at = db.now()?;
     // The next poll finds an error again if it persists. Without polling, a webhook error is the
     // only sign that the shop may have disabled its webhooks, so it is kept.
     let mut known = Shop { poll_error: None, poll_error_since: None, ..known };
@@ -274,7 +276,8 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
         writeln!(stdout(), "not polled for changes: 'shop set' had no --url")?;
         return Ok(());
     }
-    let (api, path) = (ShopApis::new(config).open(shop)?, format!("{}{}", shop::WEBHOOK_PREFIX, shop.path));
+    let api = ShopApis::new(config).open(shop)?;
+    let path = format!("{}{}", shop::WEBHOOK_PREFIX, shop.path);
     let webhooks = actix_web::rt::System::new().block_on(api.webhooks(&path));
     let webhooks = webhooks.map_err(|error| printable(&error.message))?;
     if webhooks.is_empty() {

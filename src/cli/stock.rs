@@ -116,7 +116,8 @@ fn print_plan(plan: &Plan) -> Result<(), CliError> {
     for sku in &plan.only_in_erp {
         line(sku, "only in the ERP")?;
     }
-    let (changes, unknown) = (plan.changes.len(), plan.unknown.len());
+    let changes = plan.changes.len();
+    let unknown = plan.unknown.len();
     hint(format!("Would change {changes}, skip {unknown} and keep {}. Nothing was written.", plan.unchanged));
     Ok(())
 }

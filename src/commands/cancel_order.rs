@@ -102,7 +102,8 @@ impl Command for CancelOrder {
 /// Withdraws the order's queued messages if the ERP certainly does not have the order. Returns
 /// whether it did.
 fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
-    let (tenant_id, retention) = (tx.request.tenant_id.as_str(), tx.request.retention);
+    let tenant_id = tx.request.tenant_id.as_str();
+    let retention = tx.request.retention;
     // After a restore the ERP may already have the order, under the shop's id.
     let erp_may_have_it = order.external_order_id.is_some() && order.status != Status::Rejected;
     if erp_may_have_it && connection::restored_within(tx.db, tenant_id, retention.response_ttl)?.is_some() {

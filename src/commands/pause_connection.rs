@@ -45,7 +45,8 @@ impl Command for PauseConnection {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let Pause { connection: id, paused, reason } = self.0;
-        let (tenant_id, paused_at) = (tx.request.tenant_id.as_str(), paused.then_some(tx.now));
+        let tenant_id = tx.request.tenant_id.as_str();
+        let paused_at = paused.then_some(tx.now);
         tx.extend_lock_timeout()?;
         let exists = match ConnectionId::from_text(&id) {
             Some(ConnectionId::Outgoing(to)) => connection::set_paused(tx.db, (tenant_id, to), paused_at, tx.now)?,

@@ -173,7 +173,8 @@ impl PutOrder {
         if (old.paid_amount != "0" || old.refunded_amount != "0") && old.currency != self.order.currency {
             return reject(Code::CurrencyMismatch, "The order has payments or refunds in another currency.");
         }
-        let (gross, paid) = (self.order.gross(), exact(&old.paid_amount));
+        let gross = self.order.gross();
+        let paid = exact(&old.paid_amount);
         if gross.zip(paid).is_some_and(|(gross, paid)| gross < paid) {
             let detail =
                 format!("The total cannot be less than the {} {} already paid.", old.paid_amount, old.currency);

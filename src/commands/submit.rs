@@ -105,7 +105,8 @@ impl Service {
             deadline,
             retention: self.retention,
         };
-        let (erps, parent) = (Arc::clone(&self.erps), traceparent::current());
+        let erps = Arc::clone(&self.erps);
+        let parent = traceparent::current();
         let outcome = self.write(&caller.tenant_id, move |db| {
             // The transaction outlives a client that disconnects, and so must its permit.
             let _permit = permit;
@@ -155,7 +156,8 @@ fn run_with_retries<C: Command + Clone>(
     command: &Result<C, Problem>,
     erps: &ErpCache,
 ) -> Result<Outcome, DbError> {
-    let (mut attempt, mut already_exists) = (0, false);
+    let mut attempt = 0;
+    let mut already_exists = false;
     loop {
         attempt += 1;
         let lock_wait = request.remaining_wait();
@@ -229,7 +231,9 @@ fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
     } else {
         json::parse(&body).map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?
     };
-    let (method, route, table) = (C::SPEC.method.as_str(), C::SPEC.route, C::SPEC.body);
+    let method = C::SPEC.method.as_str();
+    let route = C::SPEC.route;
+    let table = C::SPEC.body;
     let normal = table.normal(&body);
     let intent = Intent { method, route, parameters, if_match, if_none_match, table, body, normal };
     match C::parse(&intent) {

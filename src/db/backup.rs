@@ -202,7 +202,8 @@ mod tests {
     #[test]
     fn a_restore_replaces_the_file_behind_a_symlink() {
         let directory = tempfile::tempdir().unwrap();
-        let (link, backup) = (directory.path().join("link.db"), directory.path().join("backup.db"));
+        let link = directory.path().join("link.db");
+        let backup = directory.path().join("backup.db");
         std::os::unix::fs::symlink("orders.db", &link).unwrap();
         let url = DatabaseUrl::Sqlite(link.clone());
         crate::db::migrate(&url).unwrap();

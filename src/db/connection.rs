@@ -177,7 +177,8 @@ impl Db {
                 format!("(CURRENT_TIMESTAMP AT TIME ZONE 'UTC' + INTERVAL '{} milliseconds')", offset.as_millis())
             }
             Db::Sqlite(_) => {
-                let (seconds, millis) = (offset.as_secs(), offset.subsec_millis());
+                let seconds = offset.as_secs();
+                let millis = offset.subsec_millis();
                 format!("strftime('%Y-%m-%d %H:%M:%f', 'now', '+{seconds}.{millis:03} seconds')")
             }
         }

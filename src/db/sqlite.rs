@@ -153,7 +153,8 @@ mod tests {
     #[test]
     fn the_serving_lock_also_covers_symlinks() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, link) = (directory.path().join("orders.db"), directory.path().join("link.db"));
+        let file = directory.path().join("orders.db");
+        let link = directory.path().join("link.db");
         File::create(&file).unwrap();
         symlink(&file, &link).unwrap();
         let lock = lock_for_serving(&file).unwrap();

@@ -72,7 +72,8 @@ mod tests {
     #[tokio::test]
     async fn a_wal_that_a_reader_has_made_large_is_truncated_without_a_commit() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, link) = (directory.path().join("orders.db"), directory.path().join("link.db"));
+        let file = directory.path().join("orders.db");
+        let link = directory.path().join("link.db");
         std::os::unix::fs::symlink(&file, &link).unwrap();
         let [mut writer, mut reader] = [(); 2].map(|()| sqlite::connect(&file).unwrap());
         let wal_size = || sqlite::wal_path(&file).metadata().unwrap().len();

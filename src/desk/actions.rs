@@ -34,7 +34,8 @@ pub async fn retry(context: DeskContext) -> Result<HttpResponse, Problem> {
 
 /// The open issue of the operation in the path.
 async fn find_dead_letter(context: &DeskContext) -> Result<Option<DeadLetterView>, Problem> {
-    let (operation_id, gateways) = (context.parameter().to_owned(), context.gateways());
+    let operation_id = context.parameter().to_owned();
+    let gateways = context.gateways();
     let found = context.read(move |db, tenant_id| {
         let Some(order_id) = queries::order_of_operation(db, tenant_id, &operation_id)? else { return Ok(None) };
         let mut found = dead_letters::of_order(db, tenant_id, &order_id)?;

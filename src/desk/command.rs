@@ -63,7 +63,8 @@ pub async fn retry(context: &DeskContext, key: &str, operation_id: &str, since: 
 
 /// Resolves an operation as `delivered` or `abandoned`.
 pub async fn resolve(context: &DeskContext, key: &str, operation_id: &str, outcome: &str) -> Result<(), Problem> {
-    let (erp_reference, reason) = (context.field("erpReference"), context.field("reason"));
+    let erp_reference = context.field("erpReference");
+    let reason = context.field("reason");
     let body = object(&[("outcome", outcome), ("erpReference", erp_reference), ("reason", reason)]);
     submit::<ResolveOperation>(context, key, request(Some((OPERATION_ID, operation_id)), body)).await
 }

@@ -69,7 +69,8 @@ pub fn address_lines(address: &Address) -> Vec<String> {
 /// Formats a duration in its largest one or two units: `40 s`, `5 min`, `3 h 20 min`, `12 days`.
 #[must_use]
 pub fn span(span: TimeDelta) -> String {
-    let (minutes, hours) = (span.num_minutes(), span.num_hours());
+    let minutes = span.num_minutes();
+    let hours = span.num_hours();
     match span.num_seconds() {
         ..1 => "less than 1 s".to_owned(),
         seconds @ 1..90 => format!("{seconds} s"),

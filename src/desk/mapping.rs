@@ -78,7 +78,8 @@ pub async fn list(context: DeskContext) -> Result<HttpResponse, Problem> {
 /// which the shop sold the product.
 pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
     context.who.require(SetMapping::SPEC.scope)?;
-    let (source, gateways) = (source_of(&context)?, context.gateways());
+    let source = source_of(&context)?;
+    let gateways = context.gateways();
     let wanted = source.clone();
     let read = context.read_with_layout(move |db, tenant_id| {
         let waiting = waiting_for(db, tenant_id, &wanted, &gateways)?;
@@ -111,7 +112,8 @@ async fn find_candidates(
 /// `POST /desk/mappings`. Without a `target` it removes the mapping. Each waiting message is resent by
 /// a command of its own, so repeating the form completes an interrupted one.
 pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let (source, target) = (source_of(&context)?, context.field("target"));
+    let source = source_of(&context)?;
+    let target = context.field("target");
     let body = command::object(&[
         ("source", context.field("source")),
         ("target", target),
@@ -130,7 +132,8 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
     let mut is_complete = true;
     // Oldest first, so that the ERP gets the orders in their sequence.
     for issue in waiting.iter().rev() {
-        let (id, since) = (&issue.dead_letter.operation_id, issue.seen_at());
+        let id = &issue.dead_letter.operation_id;
+        let since = issue.seen_at();
         is_complete &=
             issue.safety.is_safe() && is_settled(command::retry(&context, &key_for(&context, id), id, &since).await)?;
     }
@@ -153,7 +156,8 @@ fn waiting_for(
     source: &Source,
     gateways: &Gateways,
 ) -> Result<Vec<DeadLetterView>, DbError> {
-    let (mut waiting, mut after) = (Vec::new(), None);
+    let mut waiting = Vec::new();
+    let mut after = None;
     loop {
         let mut batch = dead_letters::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
         let Some(last) = batch.last() else { return Ok(waiting) };

@@ -101,7 +101,8 @@ impl Transaction {
 
 /// `GET /desk/orders/{orderId}`.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let (order_id, gateways) = (context.parameter().to_owned(), context.gateways());
+    let order_id = context.parameter().to_owned();
+    let gateways = context.gateways();
     let page = context.build_page(move |db, tenant_id, layout| {
         Ok(read(db, (tenant_id, &order_id), layout, &gateways)?.as_ref().map(render))
     });

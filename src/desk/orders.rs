@@ -162,7 +162,8 @@ struct Download {
 impl Download {
     /// The next batch of CSV rows, and the export's state if more may follow.
     async fn next_batch(mut self) -> Result<(Bytes, Option<Download>), Problem> {
-        let (criteria, limit) = (self.criteria.clone(), self.left.min(BATCH_SIZE));
+        let criteria = self.criteria.clone();
+        let limit = self.left.min(BATCH_SIZE);
         let read = move |db: &mut Db, tenant_id: &str| {
             let page = criteria.page(db, tenant_id, limit)?;
             Ok((queries::listed(db, tenant_id, &page.ids)?, page.next))
@@ -170,7 +171,8 @@ impl Download {
         let (orders, next) = self.context.read(read).await?;
         let mut table = String::new();
         for order in &orders {
-            let (erp_reference, created_at) = (order.erp_reference.as_deref(), db::rfc3339(order.created_at));
+            let erp_reference = order.erp_reference.as_deref();
+            let created_at = db::rfc3339(order.created_at);
             let names =
                 [order.order_id.as_str(), &order.number, &order.customer, &order.channel, order.status.as_str()];
             let rest = [erp_reference.unwrap_or_default(), &order.total, &created_at];

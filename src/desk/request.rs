@@ -85,7 +85,8 @@ impl DeskContext {
         // The length of this URL is capped, because it is repeated in each of possibly hundreds of
         // forms.
         let here = self.request.uri().path_and_query().map_or("/desk", |path| desk_path(path.as_str()));
-        let (who, [here, q, done]) = (self.who.clone(), [here, self.field("q"), self.field("done")].map(str::to_owned));
+        let who = self.who.clone();
+        let [here, q, done] = [here, self.field("q"), self.field("done")].map(str::to_owned);
         let read = move |db: &mut Db, of: &str| {
             let layout = Layout::new(&who, &here, [&q, &done], db.now()?, issues::tally(db, of, MAX_COUNT)?.count);
             query(db, of, layout)
@@ -253,7 +254,8 @@ pub fn token(request: &HttpRequest) -> Option<String> {
 
 /// The `Set-Cookie` value that stores a token, or clears it for `None`.
 pub fn set_cookie(request: &HttpRequest, token: Option<&str>) -> String {
-    let (name, secure) = (cookie_name(request), if is_local(request) { "" } else { "; Secure" });
+    let name = cookie_name(request);
+    let secure = if is_local(request) { "" } else { "; Secure" };
     let (value, age) = token.map_or(("", 0), |token| (token, session::LIFETIME.as_secs()));
     format!("{name}={value}; Path=/; Max-Age={age}; HttpOnly{secure}; SameSite=Lax")
 }

@@ -85,7 +85,8 @@ pub struct ExistingClaim {
 /// [`DbError::ClaimStale`] if the claim is past its retention, or the cleaner has deleted it since
 /// the insert. The caller deletes what is left and tries again.
 pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbError> {
-    let (tenant_id, id) = (&request.tenant_id, &request.operation_id);
+    let tenant_id = &request.tenant_id;
+    let id = &request.operation_id;
     let operation = operations::tenant_id.eq(claims::tenant_id).and(operations::operation_id.eq(id));
     let found: Option<ExistingClaim> = on_db!(db, conn => claims::table
         .inner_join(operations::table.on(operation))
@@ -216,7 +217,8 @@ impl Claim {
             Err(CommandError::Rejected(problem)) => rejected(request, *problem)?,
             Err(CommandError::Db(error)) => return Err(error),
         };
-        let (now, retention) = (self.created_at, request.retention);
+        let now = self.created_at;
+        let retention = request.retention;
         // The TTL of an operation that is still being delivered starts when the delivery ends.
         let completed_at = result.status.is_final().then_some(now);
         let operation = NewOperation {

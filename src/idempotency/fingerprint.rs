@@ -222,8 +222,9 @@ pub(crate) mod tests {
 
     #[test]
     fn a_v1_fingerprint_still_matches_after_an_upgrade_to_v2() {
-        let (sent, retried, other) =
-            (json(r#"{"note":"a","items":[{"qty":2}]}"#), json(r#"{"items":[{"qty":"2.0"}],"note":"a"}"#), json("{}"));
+        let sent = json(r#"{"note":"a","items":[{"qty":2}]}"#);
+        let retried = json(r#"{"items":[{"qty":"2.0"}],"note":"a"}"#);
+        let other = json("{}");
         let stored = VERSIONS.fingerprint(&intent(&sent));
 
         assert!(stored.as_str().starts_with("v1:"));
@@ -233,7 +234,8 @@ pub(crate) mod tests {
 
     #[test]
     fn an_upgraded_release_writes_and_compares_v2() {
-        let (sent, reordered) = (json(r#"{"note":"a","qty":2}"#), json(r#"{"qty":2,"note":"a"}"#));
+        let sent = json(r#"{"note":"a","qty":2}"#);
+        let reordered = json(r#"{"qty":2,"note":"a"}"#);
         let stored = NEXT_RELEASE.fingerprint(&intent(&sent));
 
         assert!(stored.as_str().starts_with("v2:"));

@@ -271,8 +271,8 @@ impl Found {
         // Only a message that is held back by a failed export is listed without an attempt.
         let held_back = || "it was not sent, because the ERP does not have its order".to_owned();
         let detail = detail.unwrap_or_else(held_back);
-        let (destination_changed, unmapped) =
-            (destination_changed != 0, unmapped.as_deref().and_then(Source::from_text));
+        let destination_changed = destination_changed != 0;
+        let unmapped = unmapped.as_deref().and_then(Source::from_text);
         DeadLetter {
             since,
             reason,

@@ -107,7 +107,8 @@ pub struct Health {
 
 /// The health of a tenant's connections: the ERP, each shop's, then the mail server.
 pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Health>, DbError> {
-    let (connections, shops) = (connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?);
+    let connections = connection::all(db, tenant_id)?;
+    let shops = shop::of_tenant(db, tenant_id)?;
     let mut all = vec![outgoing(db, tenant_id, Destination::Erp, &connections)?];
     let is_erp_paused = all[0].state == State::Paused;
     for shop in &shops {

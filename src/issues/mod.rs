@@ -60,7 +60,8 @@ pub fn list(
 /// Separates issues by their source, keeping their order.
 #[must_use]
 pub fn split(issues: Vec<OpenIssue>) -> (Vec<DeadLetter>, Vec<ShopIssues>) {
-    let (mut dead_letters, mut of_shops) = (Vec::new(), Vec::new());
+    let mut dead_letters = Vec::new();
+    let mut of_shops = Vec::new();
     for issue in issues {
         match issue {
             OpenIssue::DeadLetter(dead_letter) => dead_letters.push(dead_letter),

@@ -322,7 +322,8 @@ pub fn changed_orders(db: &mut Db) -> Result<Vec<OrderKey>, DbError> {
 /// Queues a recheck of one of the [`changed_orders`], and takes it off that list.
 pub fn recheck(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
     db.transaction(crate::db::LOCK_WAIT, |db| {
-        let (now, open) = (db.now()?, of_order!(issues, key).filter(is_open()));
+        let now = db.now()?;
+        let open = of_order!(issues, key).filter(is_open());
         on_db!(&mut *db, conn => diesel::update(open).set(issues::checked_at.eq(now)).execute(conn))?;
         evaluate_again(db, key, Source::Recheck)
     })

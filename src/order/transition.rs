@@ -200,7 +200,8 @@ impl Context<'_> {
             }
             (OrderCancelled, State::Abandoned) => self.set_order(order::Status::Confirmed)?,
             (OrderReopened, State::Abandoned) if self.order.status == order::Status::Confirmed => {
-                let (status, cancelled_by) = (Some(order::Status::Cancelled), Some(Some(CancelledBy::Erp)));
+                let status = Some(order::Status::Cancelled);
+                let cancelled_by = Some(Some(CancelledBy::Erp));
                 self.change(&Change { status, cancelled_by, ..Change::default() })?;
                 issues::of_erp::review_money(self.db, self.tenant_id, &self.order.order_id)?;
             }
@@ -221,7 +222,9 @@ impl Context<'_> {
         self.set_order(order::Status::Cancelled)?;
         let must_notify_shop = self.order.cancelled_by == Some(CancelledBy::Operator);
         let Some(operation_id) = operation_id.filter(|_| must_notify_shop) else { return Ok(false) };
-        let (tenant_id, trace_id, now) = (self.tenant_id, self.trace_id, self.now);
+        let tenant_id = self.tenant_id;
+        let trace_id = self.trace_id;
+        let now = self.now;
         let cause = outbox::Cause { tenant_id, operation_id, trace_id, now, has_erp: true };
         lifecycle::announce_cancellation(self.db, cause, self.order)
     }

@@ -51,7 +51,8 @@ pub(crate) fn next(
 ) -> Result<Vec<String>, DbError> {
     let mut open = open_messages(db, (tenant_id, destination), order_ids)?;
     if destination == Destination::Refunds && !open.is_empty() {
-        let (active, busy) = (active_orders(db, tenant_id, order_ids)?, busy_orders(db, tenant_id, order_ids)?);
+        let active = active_orders(db, tenant_id, order_ids)?;
+        let busy = busy_orders(db, tenant_id, order_ids)?;
         open.retain(|message| active.contains(&message.order_id) && !busy.contains(&message.order_id));
     }
     let cancels_pass = by_order(&open).any(|order| cancel_behind_payments(order).is_some())

@@ -56,7 +56,8 @@ impl Principal {
 
     #[cfg(test)]
     pub(crate) fn for_test(tenant_id: &str, client_id: &str) -> Principal {
-        let (tenant_id, client_id) = (tenant_id.to_owned(), client_id.to_owned());
+        let tenant_id = tenant_id.to_owned();
+        let client_id = client_id.to_owned();
         Principal { tenant_id, client_id, key_hash: String::new(), scopes: Vec::new() }
     }
 

@@ -287,7 +287,8 @@ pub fn resume_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
 
 /// Logs the start and the end of an outage, once each.
 pub fn log_breaker(before: &Connection, after: &Connection) {
-    let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
+    let tenant_id = &after.tenant_id;
+    let destination = after.destination.as_str();
     match (before.circuit_open_since, after.circuit_open_since) {
         (since, Some(now)) if since != Some(now) => log::warn!(
             target: CONNECTION_LOG,

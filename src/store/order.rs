@@ -84,7 +84,8 @@ pub fn read<T: Body>(document: &str) -> Result<T, DbError> {
 /// Inserts the order with its lines and search terms. If its id or shop order already exists, the
 /// transaction fails with [`DbError::AlreadyExists`].
 pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
-    let (order, content) = (new.order, new.order.to_json());
+    let order = new.order;
+    let content = new.order.to_json();
     let lines = stored_lines(order, &content);
     let row = NewRow {
         tenant_id: new.tenant_id.to_owned(),
@@ -362,7 +363,8 @@ pub fn change(
 
 /// Replaces a locked order with a new version, which the operation of `new` exports.
 pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), DbError> {
-    let (tenant_id, order) = (new.tenant_id, new.order);
+    let tenant_id = new.tenant_id;
+    let order = new.order;
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &old.order_id)))
         .set((
             orders::operation_id.eq(new.operation_id),

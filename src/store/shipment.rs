@@ -82,7 +82,8 @@ impl Ledger {
 /// A violation for each item that is unknown or exceeds the unshipped quantity. A refunded piece is
 /// not one, because it may have left before the refund.
 pub fn taken(order: &Order, ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool), Vec<Violation>> {
-    let (wanted, before) = (&new.items, &ledger.shipments);
+    let wanted = &new.items;
+    let before = &ledger.shipments;
     if wanted.is_empty() && new.last.is_none() {
         let open = order.items.iter().filter_map(|line| {
             let qty = ledger.open_of(line);
@@ -103,9 +104,11 @@ pub fn taken(order: &Order, ledger: &Ledger, new: &Shipment) -> Result<(Vec<Ship
             violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
             continue;
         };
-        let (open, requested) = (line.qty - shipped_of(line, before), sums[item.line_id.as_str()]);
+        let open = line.qty - shipped_of(line, before);
+        let requested = sums[item.line_id.as_str()];
         if requested > open {
-            let (open, requested) = (open.normalize(), requested.normalize());
+            let open = open.normalize();
+            let requested = requested.normalize();
             let message = format!("{open} of this line is open, {requested} would be shipped.");
             violations.add(format!("/items/{index}/qty"), code::NOT_AVAILABLE, message);
         }

@@ -114,7 +114,8 @@ impl Metrics {
             "orders_erp_lost_leases_total",
             "Attempts that lost their lease before they were recorded.",
         );
-        let (reclaimed, lost_leases) = (reclaimed.expect(VALID), lost.expect(VALID));
+        let reclaimed = reclaimed.expect(VALID);
+        let lost_leases = lost.expect(VALID);
         let replay_ages = replay_ages();
         let collectors: [Box<dyn Collector>; 11] = [
             Box::new(build_info()),
@@ -306,7 +307,8 @@ mod tests {
 
     #[test]
     fn two_apps_have_separate_registries() {
-        let (one, two) = (Metrics::new(PoolConnections::default), Metrics::new(PoolConnections::default));
+        let one = Metrics::new(PoolConnections::default);
+        let two = Metrics::new(PoolConnections::default);
         one.count_command("stock.put", CommandOutcome::Error);
         assert!(one.render().contains("stock.put"));
         assert!(!two.render().contains("stock.put"));

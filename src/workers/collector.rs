@@ -51,12 +51,14 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
         samples.push(sample(&gauge::WAITING, labels.clone(), backlog.messages));
         samples.extend(backlog.oldest.map(|oldest| sample(&gauge::OLDEST, labels, seconds(oldest))));
     }
-    let (mut channels, mut due) = (Vec::new(), Vec::new());
+    let mut channels = Vec::new();
+    let mut due = Vec::new();
     for tenant_id in &names.tenants {
         let found = channels::list(db, tenant_id, CHANNELS)?;
         channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
         due.extend(oldest_due(db, tenant_id)?);
-        let (tally, labels) = (issues::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
+        let tally = issues::tally(db, tenant_id, i64::MAX)?;
+        let labels = [names.of(tenant_id)];
         samples.push(sample(&gauge::STUCK, labels.clone(), tally.count));
         samples.push(sample(&gauge::STUCK_REFUNDS, labels.clone(), issues::count_refunds(db, tenant_id)?));
         samples.extend(tally.oldest.map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))));

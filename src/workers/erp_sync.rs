@@ -133,8 +133,8 @@ impl ErpPoller {
         let Some((since, now)) = self.pools.writes.run(move |db| poll::begin(db, &due)).await? else {
             return Ok(());
         };
-        let (unfinished, list) =
-            (|| self.unfinished.lock().unwrap_or_else(PoisonError::into_inner), (erp.created_at, since));
+        let unfinished = || self.unfinished.lock().unwrap_or_else(PoisonError::into_inner);
+        let list = (erp.created_at, since);
         let known =
             unfinished().remove(&erp.tenant_id).filter(|known| known.list == list && known.failures < PAGE_TRIES);
         let top = Progress { list, began: now, after: 0, failures: 0, only_missed: false };
@@ -188,7 +188,8 @@ impl ErpPoller {
         read_at: Timestamp,
         only_missed: bool,
     ) -> Result<(), Problem> {
-        let (tenant_id, reference) = (erp.tenant_id.clone(), sale.reference.clone());
+        let tenant_id = erp.tenant_id.clone();
+        let reference = sale.reference.clone();
         let ours = self.pools.reads.run(move |db| load(db, &tenant_id, &reference, read_at)).await;
         // Sales that match no order are reported by `erp reconcile`.
         let Some(ours) = ours.map_err(|error| error.problem(""))? else { return Ok(()) };
@@ -200,7 +201,8 @@ impl ErpPoller {
         if raised.is_empty() && replaced.is_empty() {
             return Ok(());
         }
-        let (tenant_id, order_id) = (erp.tenant_id.clone(), ours.row.order_id);
+        let tenant_id = erp.tenant_id.clone();
+        let order_id = ours.row.order_id;
         let store = move |db: &mut Db| {
             db.transaction(db::LOCK_WAIT, |db| match order::lock(db, &tenant_id, &order_id)? {
                 Some(order) => of_erp::set(db, &tenant_id, &order, replaced, &raised),
@@ -235,7 +237,8 @@ impl ErpPoller {
                 return Ok(None);
             }
             Action::Ship(shipment) => {
-                let (request, number) = (with_body(&shipment.to_json()), shipment.external_shipment_id);
+                let request = with_body(&shipment.to_json());
+                let number = shipment.external_shipment_id;
                 let rejection = self.submit::<CreateShipment>(erp, &format!("{order_id}:{number}"), request).await?;
                 (number, rejection)
             }

@@ -72,8 +72,10 @@ pub async fn keyed_until<T, E: Display>(
         }
         key
     };
-    let (mut running, mut running_keys) = (FuturesUnordered::new(), HashSet::<String>::new());
-    let (mut stop, mut poll) = (pin!(stop), Box::pin(poll_after(Duration::ZERO)));
+    let mut running = FuturesUnordered::new();
+    let mut running_keys = HashSet::<String>::new();
+    let mut stop = pin!(stop);
+    let mut poll = Box::pin(poll_after(Duration::ZERO));
     loop {
         tokio::select! {
             () = &mut stop => break,
@@ -136,7 +138,8 @@ mod tests {
 
     #[tokio::test]
     async fn stopping_waits_for_the_run_in_progress() {
-        let (started, stopped) = (Notify::new(), Notify::new());
+        let started = Notify::new();
+        let stopped = Notify::new();
         let (sender, mut finished) = mpsc::unbounded_channel();
         let work = async |item: u8| -> Result<(), &str> {
             started.notify_one();

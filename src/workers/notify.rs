@@ -79,7 +79,8 @@ impl Notifier {
         let hold = self.timeout + CHECK_INTERVAL;
         let claimed = self.pools.writes.run(move |db| recipients::claim(db, &recipient, hold)).await?;
         let Some(mut recipient) = claimed else { return Ok(()) };
-        let (tenant_id, delay) = (recipient.tenant_id.clone(), self.delay);
+        let tenant_id = recipient.tenant_id.clone();
+        let delay = self.delay;
         let (facts, mail) = self.pools.reads.run(move |db| read(db, &tenant_id, delay)).await?;
 
         // A value that this version cannot read at worst repeats a notification.

@@ -159,7 +159,8 @@ impl Reconciler {
         if listed.is_none() && !self.can_look_up() {
             return Err(ReconcileError::NothingToCompare);
         }
-        let (mut after, mut consecutive_failures) = (None::<Position>, 0);
+        let mut after = None::<Position>;
+        let mut consecutive_failures = 0;
         loop {
             let from = after.clone();
             let page =
@@ -202,7 +203,8 @@ impl Reconciler {
         &self,
         work: impl FnOnce(&mut db::Db, &str, db::Timestamp) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
-        let (tenant_id, since) = (self.tenant_id.clone(), self.since);
+        let tenant_id = self.tenant_id.clone();
+        let since = self.since;
         self.pool.run(move |db| work(db, &tenant_id, since)).await
     }
 
@@ -214,7 +216,8 @@ impl Reconciler {
         summary: &mut Summary,
         on_event: &mut impl FnMut(Event),
     ) -> Result<Option<HashSet<String>>, ReconcileError> {
-        let (mut references, mut after) = (HashSet::new(), None::<String>);
+        let mut references = HashSet::new();
+        let mut after = None::<String>;
         loop {
             let (orders, next) = match self.gateway.list(self.since, after.as_deref()).await? {
                 Listing::CannotList => return Ok(None),
@@ -276,7 +279,8 @@ impl Reconciler {
 
     /// The message to look an order up with: its last export, or a placeholder if that has expired.
     async fn lookup_message(&self, order: &Order) -> Result<Outgoing, Failure> {
-        let (order_id, reference) = (order.position.order_id.clone(), order.reference.clone());
+        let order_id = order.position.order_id.clone();
+        let reference = order.reference.clone();
         let read =
             self.with_db(move |db, tenant, _| Ok((local::latest_export(db, tenant, &order_id)?, db.now()?))).await;
         let (export, now) = read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
@@ -311,7 +315,8 @@ impl Reconciler {
         let queued = fix && self.reexport(order, difference).await?;
         summary.queued += u64::from(queued);
         let detail = if queued { format!("{detail}; queued for re-export") } else { detail };
-        let (reference, order_id) = (order.reference.clone(), Some(order.position.order_id.clone()));
+        let reference = order.reference.clone();
+        let order_id = Some(order.position.order_id.clone());
         on_event(Event::Found(Finding { difference, reference, order_id, erp_reference, detail }));
         Ok(())
     }
@@ -326,7 +331,8 @@ impl Reconciler {
                 _,
             ) => return Ok(false),
         }
-        let (order_id, trace_id) = (order.position.order_id.clone(), self.trace_id.clone());
+        let order_id = order.position.order_id.clone();
+        let trace_id = self.trace_id.clone();
         self.with_db(move |db, tenant, _| {
             let request = ReexportRequest {
                 who: CLIENT_ID,

@@ -162,7 +162,8 @@ impl Relay {
 
     /// Resets due times that lie further ahead than the settings allow.
     pub async fn clamp_due_times(&self) -> Result<(), DbError> {
-        let (max_delay, lease) = (self.max_delay(), self.policy.lease);
+        let max_delay = self.max_delay();
+        let lease = self.policy.lease;
         let messages = self.pool.run(move |db| due::clamp(db, max_delay, lease)).await?;
         if messages > 0 {
             log::warn!(messages; "reset due times that were too far ahead; the database clock may have been wrong");
@@ -185,7 +186,8 @@ impl Relay {
     /// Attempts `jobs` concurrently, and records each as it finishes, so a slow one delays only
     /// itself. With `refill`, free slots are filled with due messages until none is left.
     async fn drive(self: &Arc<Relay>, queue: &Queue, mut jobs: Vec<Job>, refill: bool) {
-        let (mut in_flight, mut unrecorded) = (JoinSet::new(), JoinSet::new());
+        let mut in_flight = JoinSet::new();
+        let mut unrecorded = JoinSet::new();
         loop {
             for job in jobs {
                 in_flight.spawn(Arc::clone(self).attempt(job));
@@ -223,7 +225,9 @@ impl Relay {
         if finished.is_empty() && !matches!(mode, Mode::RecordAndLease(_)) {
             return Ok(Vec::new());
         }
-        let (target, finished, policy) = (queue.clone(), finished.to_vec(), self.policy);
+        let target = queue.clone();
+        let finished = finished.to_vec();
+        let policy = self.policy;
         let transaction = move |db: &mut Db| {
             // Read before the database's clock, so the lease never ends later here than there.
             let lease_start = Instant::now();
@@ -263,7 +267,8 @@ impl Relay {
     /// Giving up turns a known outcome into an unknown one, so this keeps trying and renews the
     /// lease. Repeating a commit that did succeed is harmless: the token no longer matches.
     async fn retry_record(self: Arc<Relay>, queue: Queue, attempt: FinishedAttempt) {
-        let (message_id, length) = (&attempt.leased.message_id, self.policy.lease);
+        let message_id = &attempt.leased.message_id;
+        let length = self.policy.lease;
         let mut tries_left = self.max_delay().as_millis() / RECORD_RETRY_DELAY.as_millis();
         loop {
             let leased = attempt.leased.clone();
@@ -336,7 +341,8 @@ async fn collect_batch(
     first: Result<FinishedAttempt, JoinError>,
     in_flight: &mut JoinSet<FinishedAttempt>,
 ) -> Vec<FinishedAttempt> {
-    let (mut batch, mut next) = (Vec::new(), Some(first));
+    let mut batch = Vec::new();
+    let mut next = Some(first);
     while let Some(joined) = next {
         match joined {
             Ok(attempt) => batch.push(attempt),

@@ -137,7 +137,8 @@ impl StockSyncer {
             result = Box::pin(self.sync(&lease, &mut written)) => result,
             lost = self.keep(&lease) => return lost,
         };
-        let (tenant, shop) = (lease.sync.tenant_id.as_str(), lease.sync.channel.as_str());
+        let tenant = lease.sync.tenant_id.as_str();
+        let shop = lease.sync.channel.as_str();
         let is_complete = result.is_ok();
         let error = result.err().filter(|error| !matches!(error, SyncError::Paused)).map(|error| error.to_string());
         if let Some(reason) = &error {
@@ -162,7 +163,9 @@ impl StockSyncer {
 
     /// Returns until when a write may be sent, or `None` if the lease is lost.
     async fn renew(&self, lease: &Lease) -> Result<Option<Instant>, DbError> {
-        let (deadline, lease, hold) = (Instant::now() + self.lease, lease.clone(), self.lease + self.settle);
+        let deadline = Instant::now() + self.lease;
+        let lease = lease.clone();
+        let hold = self.lease + self.settle;
         let is_held = self.pools.writes.run(move |db| stock_syncs::renew(db, &lease, hold)).await?;
         Ok(is_held.then_some(deadline))
     }
@@ -235,7 +238,8 @@ impl StockSyncer {
         };
         if store {
             for chunk in figures::storable(&available).chunks(STORED_AT_ONCE) {
-                let (tenant, chunk) = (tenant_id.to_owned(), chunk.to_vec());
+                let tenant = tenant_id.to_owned();
+                let chunk = chunk.to_vec();
                 self.pools.writes.run(move |db| figures::record(db, &tenant, &chunk, read_at)).await?;
             }
         }
@@ -256,7 +260,8 @@ impl StockSyncer {
         let subject = hex::encode(&Sha256::digest(&list)[..16]);
         let issue =
             Issue::new(code).subject(&subject).value(&products.len().to_string()).detail(&format!("SKUs: {list}"));
-        let (shop, issue) = (shop.clone(), (!products.is_empty()).then_some(issue));
+        let shop = shop.clone();
+        let issue = (!products.is_empty()).then_some(issue);
         self.pools.writes.run(move |db| of_shop::set(db, &shop, code, issue.as_ref())).await
     }
 }

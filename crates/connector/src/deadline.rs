@@ -32,7 +32,8 @@ pub async fn await_response<T>(until: Instant, response: impl Future<Output = T>
 /// Runs work that makes several requests, and returns `None` at the deadline. Work that is ready at
 /// once succeeds even after it.
 pub async fn work_until<T>(until: Instant, work: impl Future<Output = T>) -> Option<T> {
-    let (mut work, mut has_waited) = (pin!(timeout_at(until.into(), work)), false);
+    let mut work = pin!(timeout_at(until.into(), work));
+    let mut has_waited = false;
     poll_fn(|context| {
         // `timeout_at` would poll the work once more, which could start the next request.
         if has_waited && until.elapsed() > LATE {
@@ -51,7 +52,8 @@ mod tests {
     #[tokio::test]
     async fn frozen_work_does_not_resume_after_the_deadline() {
         let now = Instant::now();
-        let (past, future) = (now.checked_sub(GRACE).unwrap(), now + Duration::from_mins(1));
+        let past = now.checked_sub(GRACE).unwrap();
+        let future = now + Duration::from_mins(1);
         let waits = || async { tokio::task::yield_now().await };
         assert_eq!([work_until(future, waits()).await, work_until(past, async {}).await], [Some(()); 2]);
         let mut has_resumed = false;

@@ -28,7 +28,8 @@ pub struct Hooks<'a> {
 pub fn shell(command: String, timeout: Duration) -> Hook<'static> {
     Box::new(move || {
         // Files, because a server that the command starts would keep a pipe open.
-        let (stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
+        let stdout = tempfile::tempfile()?;
+        let stderr = tempfile::tempfile()?;
         let mut child = Command::new("sh")
             .args(["-c", &command])
             .stdin(Stdio::null())

@@ -115,7 +115,9 @@ impl<'a> Session<'a> {
                 unsuccessful.push(response);
             }
         }
-        let (stuck, total, limit) = (unsuccessful.len(), requests.len(), self.options.lock_timeout);
+        let stuck = unsuccessful.len();
+        let total = requests.len();
+        let limit = self.options.lock_timeout;
         match unsuccessful.first() {
             None => Ok(()),
             Some(response) if response.is_temporary() => {

@@ -25,7 +25,8 @@ crate::body! {
 }
 
 fn check_amount(body: &Json, violations: &mut Violations) {
-    let (amount, currency) = (body.text("amount").and_then(exact), body.text("currency").and_then(Currency::from_code));
+    let amount = body.text("amount").and_then(exact);
+    let currency = body.text("currency").and_then(Currency::from_code);
     if let Some((amount, currency)) = amount.zip(currency) {
         violations.check_digits("/amount", amount, currency);
     }

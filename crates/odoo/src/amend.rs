@@ -135,7 +135,8 @@ impl Session<'_> {
         let Amendment { delivery: Outgoing { reference, .. }, sale_id, previous, order, .. } = amendment;
         let before = self.sale_lines(*sale_id, reference, previous).await?;
         let after = self.sale_lines(*sale_id, reference, order).await?;
-        let (catalogue, products) = (Catalogue::fetch(&self.api).await?, self.products_as_sold(order, &after).await?);
+        let catalogue = Catalogue::fetch(&self.api).await?;
+        let products = self.products_as_sold(order, &after).await?;
         let units = Units::fetch(&self.api, order, &products, self.options).await?;
         let mapping =
             Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };

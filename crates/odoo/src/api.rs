@@ -66,7 +66,8 @@ pub(super) type Row = Vec<(&'static str, String)>;
 impl Api {
     /// `base` is the URL of Odoo's web interface.
     pub(super) fn new(client: &Client, base: Url, database: &str, key: (&str, &str)) -> Result<Api, Failure> {
-        let (database, key_name) = (database.to_owned(), key.0.to_owned());
+        let database = database.to_owned();
+        let key_name = key.0.to_owned();
         Ok(Api { client: client.clone(), base, database, key: bearer_key(key, "Odoo")?, key_name, now: None })
     }
 
@@ -177,7 +178,8 @@ impl Api {
             );
             return Err(Failure::Unknown(text));
         };
-        let (name, message) = (reply.text("name").unwrap_or_default(), reply.text("message").unwrap_or_default());
+        let name = reply.text("name").unwrap_or_default();
+        let message = reply.text("message").unwrap_or_default();
         let message = shortened(message);
         let wrong = |text: String| Err(Failure::Misconfigured(text));
         match (status, name) {

@@ -55,12 +55,14 @@ impl Catalogue {
         let taxes = api.search("account.tax", on_sales, &["name", "amount", "price_include"]).await?;
         let pricelists = api.search("product.pricelist", json!([]), &["name", "currency_id"]).await?;
         let tax = |row: &Json| {
-            let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name")?));
+            let id = value::id(row, &["id"])?;
+            let name = shortened(row.text("name")?);
             let included = row.get("price_include").and_then(Json::as_bool).unwrap_or_default();
             Some(Tax::new(id, name, decimal(row, "amount")?, included))
         };
         let pricelist = |row: &Json| {
-            let (id, name) = (value::id(row, &["id"])?, row.text("name")?.to_owned());
+            let id = value::id(row, &["id"])?;
+            let name = row.text("name")?.to_owned();
             Some(Pricelist { id, name, currency: linked_name(row, "currency_id")?.to_owned() })
         };
         Ok(Catalogue {

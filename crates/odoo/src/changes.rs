@@ -115,7 +115,8 @@ fn is_service(line: &Json) -> bool {
 }
 
 fn sold_line(line: &Json, parcels: &[Parcel]) -> Option<SoldLine> {
-    let (product, moves) = (id(line, &["product_id", "id"]), records(line, "move_ids"));
+    let product = id(line, &["product_id", "id"]);
+    let moves = records(line, "move_ids");
     // The moves of a kit are those of its components.
     let is_kit = moves.iter().any(|one| id(one, &["product_id"]) != product);
     let done = moves.iter().filter(|one| state(one) == "done");

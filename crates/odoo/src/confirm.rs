@@ -28,7 +28,8 @@ impl Session<'_> {
             let reply = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await?;
             sale = self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_visible)?;
             if is_draft(&sale) {
-                let (reason, name) = (rejection_reason(reply)?, sale::name(&sale).unwrap_or_default());
+                let reason = rejection_reason(reply)?;
+                let name = sale::name(&sale).unwrap_or_default();
                 return Err(if MAY_BE_CONFIRMED.contains(&delivery.number) {
                     Failure::Unknown(format!("the ERP still shows a draft after the confirmation: {reason}"))
                 } else {

@@ -43,7 +43,8 @@ pub(super) struct Buyer {
 impl Session<'_> {
     /// Finds or creates the customer and addresses of an order. On failure the order was not sent.
     pub(super) async fn buyer(&self, order: &Order, delivery: &Outgoing) -> Result<Buyer, Failure> {
-        let (billing, shipping) = (order.billing_address.as_ref(), order.shipping_address.as_ref());
+        let billing = order.billing_address.as_ref();
+        let shipping = order.shipping_address.as_ref();
         let own_id = self.customer_id(order, &delivery.reference);
         let (customer, is_ours) = match self.find_customer(order, &own_id).await? {
             Some(found) => found,
@@ -128,8 +129,8 @@ impl Session<'_> {
         if let Some(id) = family.find(columns) {
             return Ok(id);
         }
-        let (parent, content) =
-            (family.customer.to_string(), digest(columns.iter().flat_map(|(name, text)| [*name, text])));
+        let parent = family.customer.to_string();
+        let content = digest(columns.iter().flat_map(|(name, text)| [*name, text]));
         let load = async |id: ExternalId| {
             let head = [("id", id.to_string()), ("parent_id/.id", parent.clone()), ("type", kind.to_owned())];
             self.load_contact(head.into_iter().chain(columns.iter().cloned()).collect(), delivery).await

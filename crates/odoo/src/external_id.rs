@@ -69,7 +69,8 @@ mod tests {
 
     /// The inverse of [`ExternalId::of`]. Its existence proves that the encoding is injective.
     fn parts(name: &str) -> Vec<String> {
-        let (mut parts, mut rest) = (vec![Vec::new()], name);
+        let mut parts = vec![Vec::new()];
+        let mut rest = name;
         while let Some(letter) = rest.bytes().next() {
             let last = parts.last_mut().expect("there is always one");
             if letter != b'_' {

@@ -153,21 +153,26 @@ impl Session<'_> {
     }
 
     async fn create_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let (order, reference) = (delivery.order()?, &delivery.reference);
+        let order = delivery.order()?;
+        let reference = &delivery.reference;
         if let Some(receipt) = self.find_order(delivery, &order).await? {
             return Ok(receipt);
         }
         let catalogue = Catalogue::fetch(&self.api).await?;
         let products = catalogue::products(&self.api, &order, self.options).await?;
         let units = Units::fetch(&self.api, &order, &products, self.options).await?;
-        let (products, units, catalogue) = (&products, &units, &catalogue);
+        let products = &products;
+        let units = &units;
+        let catalogue = &catalogue;
         let mapping = Mapping { order: &order, products, units, catalogue, options: self.options };
         // Map the lines first, so that an invalid order leaves no customer behind.
-        let (pricelist, mut rows) = (self.pricelist(catalogue, &order.currency).await?, mapping.lines()?);
+        let pricelist = self.pricelist(catalogue, &order.currency).await?;
+        let mut rows = mapping.lines()?;
         for (row, line) in rows.iter_mut().zip(&order.items) {
             row.extend(line.line_id.as_ref().map(|id| ("order_line/id", self.line_id(reference, id).to_string())));
         }
-        let (carrier, buyer) = (self.carrier(&order).await?, self.buyer(&order, delivery).await?);
+        let carrier = self.carrier(&order).await?;
+        let buyer = self.buyer(&order, delivery).await?;
         let mut head = mapping.head(&self.external_id(reference), delivery, &buyer, pricelist);
         head.extend(carrier.map(|id| ("carrier_id/.id", id.to_string())));
         // The first line shares the order's row.
@@ -217,8 +222,11 @@ impl Session<'_> {
         rounding: &Order,
     ) -> Result<(), Failure> {
         let products = catalogue::products(&self.api, rounding, self.options).await?;
-        let (units, catalogue) = (Units::default(), Catalogue::default());
-        let (products, units, catalogue) = (&products, &units, &catalogue);
+        let units = Units::default();
+        let catalogue = Catalogue::default();
+        let products = &products;
+        let units = &units;
+        let catalogue = &catalogue;
         let mapping = Mapping { order: rounding, products, units, catalogue, options: self.options };
         let amount = rounding.gross().unwrap_or_default();
         let why = |text: &str| format!("the ERP's {name} lacks a line of {amount} for the rounding: {text}");

@@ -37,7 +37,8 @@ impl Session<'_> {
         let rows = self.api.search(SALE_LINE, json!([["order_id", "=", sale_id]]), FIELDS).await?;
         let ids = ids(&rows);
         let external_ids = self.names_of(SALE_LINE, &ids).await?;
-        let (mut named, mut unnamed) = (HashMap::new(), Vec::new());
+        let mut named = HashMap::new();
+        let mut unnamed = Vec::new();
         for (id, row) in ids.into_iter().zip(rows) {
             match external_ids.text(&id.to_string()).filter(|name| ExternalId::is_of_tenant(name, self.tenant)) {
                 Some(name) => drop(named.insert(name, row)),

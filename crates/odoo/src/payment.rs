@@ -30,7 +30,8 @@ impl Session<'_> {
         match entry(delivery, &self.options.sales)? {
             Entry::Booking(booking) => {
                 let sale = self.find(&delivery.reference, &["name", "partner_id", "currency_id"]).await?;
-                let (sale, id) = (sale.ok_or_else(gone)?, self.payment_id(delivery, &booking));
+                let sale = sale.ok_or_else(gone)?;
+                let id = self.payment_id(delivery, &booking);
                 self.check_accounting_right(PAYMENT, "payments").await?;
                 if may_be_renamed(delivery)?
                     && self.payment(&id, &booking).await?.is_none()
@@ -119,7 +120,8 @@ impl Session<'_> {
     }
 
     async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let (notes, markers) = (self.payment_notes(sale).await?, text::markers(delivery)?);
+        let notes = self.payment_notes(sale).await?;
+        let markers = text::markers(delivery)?;
         let is_it = |note: &Json| {
             note.text("body").is_some_and(|text| markers.iter().any(|marker| text.contains(&html(marker))))
         };

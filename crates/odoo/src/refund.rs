@@ -41,7 +41,8 @@ impl Session<'_> {
             None => self.create_credit_note(delivery, &credit).await?,
         };
         if let (id, _, Some(remainder)) = self.credit_note(&credit).await?.ok_or_else(not_visible)? {
-            let (name, line) = (format!("credit note (id {id})"), comparison::rounding_line(&credit.order, remainder));
+            let name = format!("credit note (id {id})");
+            let line = comparison::rounding_line(&credit.order, remainder);
             self.add_rounding((MODEL, id, &name), &refund::reference(&credit.refund_id), &line).await?;
             if let Some((_, _, Some(remainder))) = self.credit_note(&credit).await? {
                 return Err(Failure::Conflict(format!("the ERP's {name} still lacks {remainder} of its total")));
@@ -55,10 +56,12 @@ impl Session<'_> {
             .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
             .await?;
         let sale = sale.ok_or_else(gone)?;
-        let (order, sale_id) = (&credit.order, value::id(&sale, &["id"]).ok_or_else(not_visible)?);
+        let order = &credit.order;
+        let sale_id = value::id(&sale, &["id"]).ok_or_else(not_visible)?;
         let ordered = delivery.order()?;
         let sold = self.sale_lines(sale_id, &delivery.reference, &ordered).await?;
-        let (catalogue, products) = (Catalogue::fetch(&self.api).await?, self.products_as_sold(order, &sold).await?);
+        let catalogue = Catalogue::fetch(&self.api).await?;
+        let products = self.products_as_sold(order, &sold).await?;
         let units = Units::fetch(&self.api, order, &products, self.options).await?;
         let invoice = self.invoice_of(&sale).await?;
         let mapping =
@@ -95,11 +98,13 @@ impl Session<'_> {
     /// cancelled.
     pub(super) async fn withdraw_refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
-        let (credit, order) = (refund::read(delivery)?, &delivery.order()?);
+        let credit = refund::read(delivery)?;
+        let order = &delivery.order()?;
         let sale_id = self.id_of(&delivery.reference).await?.ok_or_else(gone)?;
         let sold = self.sale_lines(sale_id, &delivery.reference, order).await?;
         let products = self.products_as_sold(order, &sold).await?;
-        let (units, catalogue) = (Units::fetch(&self.api, order, &products, self.options).await?, Catalogue::default());
+        let units = Units::fetch(&self.api, order, &products, self.options).await?;
+        let catalogue = Catalogue::default();
         let mapping =
             Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };
         self.put_back_on_delivery(sale_id, &credit, &sold, &mapping).await?;

@@ -62,7 +62,9 @@ impl Session<'_> {
         sold: &[(&OrderLine, Json)],
         mapping: &Mapping<'_>,
     ) -> Result<TakenOff, Failure> {
-        let (lines, mut taken_off, mut quantities) = (refunded(credit, sold, mapping)?, TakenOff::new(), Vec::new());
+        let lines = refunded(credit, sold, mapping)?;
+        let mut taken_off = TakenOff::new();
+        let mut quantities = Vec::new();
         if lines.is_empty() {
             return Ok(taken_off);
         }

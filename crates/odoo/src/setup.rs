@@ -17,9 +17,11 @@ const COMPANY_FIELDS: &[&str] =
 impl Session<'_> {
     /// Fails with everything that would make orders fail, or leave an invoice incomplete.
     pub(super) async fn check_setup(&self) -> Result<(), Failure> {
-        let (catalogue, company) = (Catalogue::fetch(&self.api).await?, self.company().await?);
+        let catalogue = Catalogue::fetch(&self.api).await?;
+        let company = self.company().await?;
         let standard = catalogue.taxes.iter().find(|tax| Some(tax.id) == linked_id(&company, "account_sale_tax_id"));
-        let (rate, home) = (standard.map(|tax| tax.rate), company.text("country_code"));
+        let rate = standard.map(|tax| tax.rate);
+        let home = company.text("country_code");
         let mut problems = tax::problems(&catalogue.taxes, &self.options.sales.taxes, rate, home);
         problems.extend(self.pricelist_problems(&catalogue, linked_name(&company, "currency_id").unwrap_or_default()));
         problems.extend(self.product_problems().await?);

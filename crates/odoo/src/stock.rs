@@ -29,7 +29,8 @@ impl Session<'_> {
         self.check_warehouses().await?;
         // Quotations come first: one that is confirmed in between counts twice, which errs low.
         let quoted = self.quoted().await?;
-        let (mut figures, mut after) = (Figures::new(), Some(0));
+        let mut figures = Figures::new();
+        let mut after = Some(0);
         while let Some(last) = after {
             let domain = json!([["id", ">", last], ["default_code", "!=", false]]);
             let rows = self.stock_page("product.product", domain, PRODUCT_FIELDS).await?;
@@ -53,7 +54,8 @@ impl Session<'_> {
     async fn quoted(&self) -> Result<HashMap<i64, Decimal>, Failure> {
         // Without this right some quotations would be missing, and the figures too high.
         self.check_sees_all_sales().await?;
-        let (mut quoted, mut after) = (HashMap::<i64, Decimal>::new(), Some(0));
+        let mut quoted = HashMap::<i64, Decimal>::new();
+        let mut after = Some(0);
         while let Some(last) = after {
             let domain = json!([
                 ["id", ">", last],

@@ -215,13 +215,15 @@ impl Fetcher<'_> {
         ]);
         let rows = self.cached_search("account.tax", "", domain, &["name", "rate"]).await?;
         let tax = |row: &Json| {
-            let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name").unwrap_or_default()));
+            let id = value::id(row, &["id"])?;
+            let name = shortened(row.text("name").unwrap_or_default());
             Some(Tax::new(id, name, value::decimal(row, &["rate"])?.checked_mul(Decimal::ONE_HUNDRED)?, false))
         };
         let mut taxes: Vec<Tax> = rows.iter().filter_map(tax).collect();
         // The options may name a compound tax, which the search does not return.
         for Named(name, id) in &self.options.sales.taxes {
-            let (id, (_, rate)) = (i64::from(*id), tax::key(name));
+            let id = i64::from(*id);
+            let (_, rate) = tax::key(name);
             if let Some(rate) = exact(rate).filter(|_| taxes.iter().all(|tax| tax.id != id)) {
                 taxes.push(Tax::new(id, String::new(), rate, false));
             }
@@ -237,7 +239,8 @@ impl Fetcher<'_> {
         fields: Fields<'_>,
     ) -> Result<BTreeMap<String, Vec<Json>>, Failure> {
         let mut found = BTreeMap::<String, Vec<Json>>::new();
-        let (mut unknown, mut bytes) = (Vec::new(), 0);
+        let mut unknown = Vec::new();
+        let mut bytes = 0;
         let mut keep = |text: String, rows: Vec<Json>| {
             bytes += rows.iter().map(|row| row.to_string().len()).sum::<usize>();
             if bytes > ORDER_BYTES {
@@ -291,7 +294,8 @@ impl Fetcher<'_> {
 
 /// Splits codes into batches that fit in a URL.
 fn batches(texts: Vec<String>) -> Vec<Vec<String>> {
-    let (mut batches, mut remaining) = (Vec::<Vec<String>>::new(), 0);
+    let mut batches = Vec::<Vec<String>>::new();
+    let mut remaining = 0;
     for text in texts {
         // Two quotes and a comma.
         let size = text.len() + 3;
@@ -330,7 +334,8 @@ mod tests {
 
     #[test]
     fn the_master_data_cache_is_bounded() {
-        let (cache, now) = (super::Cache::default(), Some(model::time::Timestamp::default()));
+        let cache = super::Cache::default();
+        let now = Some(model::time::Timestamp::default());
         let response = "x".repeat(super::CACHE_BYTES / 2).into();
         let known = ["a", "b", "c"].map(|key| {
             cache.put("product", key, &response, now);

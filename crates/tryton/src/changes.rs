@@ -43,7 +43,8 @@ impl Session<'_> {
         // Tryton silently omits what the user may not read.
         self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales").await?;
         let changed = |field| condition(field, ">=", value::instant(since));
-        let (mut fields, mut touched) = (FIELDS.to_vec(), vec![Json::from("OR"), changed("shipments.write_date")]);
+        let mut fields = FIELDS.to_vec();
+        let mut touched = vec![Json::from("OR"), changed("shipments.write_date")];
         if self.rest.has_field(SHIPMENT, "shipping_reference").await? {
             self.require(&["stock.package"], &["read"], "Stock").await?;
             fields.extend(TRACKING);

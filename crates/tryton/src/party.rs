@@ -40,7 +40,8 @@ pub(super) async fn buyer(
     countries: &HashMap<String, i64>,
 ) -> Result<Buyer, Failure> {
     let address = |address: &Option<Address>| address.as_ref().map(|address| wanted(address, countries)).transpose();
-    let (billing, shipping) = (address(&order.billing_address)?, address(&order.shipping_address)?);
+    let billing = address(&order.billing_address)?;
+    let shipping = address(&order.shipping_address)?;
     let invoice = billing.clone().or_else(|| shipping.clone());
     let shipment = shipping.or(billing);
     let addresses: Vec<Json> = [invoice.clone(), shipment.clone()].into_iter().flatten().collect();

@@ -132,7 +132,8 @@ impl Session<'_> {
     /// no wizards.
     async fn create_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
         let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(super::not_visible)?;
-        let (journal, kind) = (("journal", value::integer(booking.journal)), ("kind", Json::from("receivable")));
+        let journal = ("journal", value::integer(booking.journal));
+        let kind = ("kind", Json::from("receivable"));
         let payment = Json::object([
             journal.clone(),
             kind.clone(),
@@ -177,7 +178,8 @@ impl Session<'_> {
     }
 
     async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let (notes, markers) = (self.payment_notes(sale).await?, text::markers(delivery)?);
+        let notes = self.payment_notes(sale).await?;
+        let markers = text::markers(delivery)?;
         let found = notes
             .iter()
             .any(|note| note.text("message").is_some_and(|text| markers.iter().any(|marker| text.contains(marker))));

@@ -27,7 +27,8 @@ impl Session<'_> {
 
     pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let credit = refund::read(delivery)?;
-        let (reference, order) = (refund::reference(&credit.refund_id), negative(&credit));
+        let reference = refund::reference(&credit.refund_id);
+        let order = negative(&credit);
         let before = self.find(&reference).await?.is_some();
         if !before {
             self.create_refund_sale(delivery, &reference, &order).await?;

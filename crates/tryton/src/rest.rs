@@ -53,7 +53,8 @@ impl Rest {
                 "the URL must end with the name of Tryton's database: https://HOST/DATABASE".to_owned(),
             ));
         }
-        let (key, key_name) = (bearer_key((key_name, key), "Tryton")?, key_name.to_owned());
+        let key = bearer_key((key_name, key), "Tryton")?;
+        let key_name = key_name.to_owned();
         Ok(Rest { client: client.clone(), base: url, key, key_name, context: Vec::new(), now: None })
     }
 

@@ -94,7 +94,8 @@ impl Mapping<'_> {
 
     /// One sale line per order line, in order.
     pub(super) fn lines(&self) -> Result<Vec<Json>, Failure> {
-        let (includes_tax, own_taxes) = (self.order.prices_include_tax, leaves_taxes_to_the_erp(self.order)?);
+        let includes_tax = self.order.prices_include_tax;
+        let own_taxes = leaves_taxes_to_the_erp(self.order)?;
         let taxes = &tax::TaxResolver::new(self.order, &self.catalogue.taxes, &self.options.sales.taxes);
         each_line(self.order, |line| LineMapping { mapping: self, line, includes_tax, own_taxes, taxes }.record())
     }
@@ -187,7 +188,8 @@ impl LineMapping<'_, '_> {
 
     /// Tryton's list price, for a line without a price.
     fn own_price(&self, product: &Product, unit: Option<Unit>) -> Result<Decimal, Failure> {
-        let (ours, theirs) = (&self.mapping.order.currency, &self.mapping.shop.currency);
+        let ours = &self.mapping.order.currency;
+        let theirs = &self.mapping.shop.currency;
         if ours != theirs {
             return Err(rejected(format!("it has no price, and the ERP's price is in {theirs}")));
         }

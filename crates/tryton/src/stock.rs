@@ -32,8 +32,10 @@ impl Session<'_> {
         self.add_claims(&mut claimed, (MOVE, "internal_quantity"), &open_moves(&warehouses)).await?;
 
         let rest = self.rest.with("locations", warehouses).with("with_childs", Json::Bool(true));
-        let (domain, fields) = ([condition("code", "!=", Json::Null)], ["code", "type", "consumable", "quantity"]);
-        let (mut figures, mut after) = (Figures::new(), Some(0));
+        let domain = [condition("code", "!=", Json::Null)];
+        let fields = ["code", "type", "consumable", "quantity"];
+        let mut figures = Figures::new();
+        let mut after = Some(0);
         while let Some(last) = after {
             let (rows, next) = page(&rest, ("product.product", &domain), &fields, last).await?;
             for row in &rows {

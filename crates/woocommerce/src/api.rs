@@ -122,7 +122,8 @@ fn json_in(body: &str) -> Option<&str> {
         return Some(body);
     }
     let page = ["<html", "<HTML", "<!DOCTYPE", "<!doctype"].iter().filter_map(|tag| body.find(tag)).min();
-    let (mut longest, mut end) = ("", 0);
+    let mut longest = "";
+    let mut end = 0;
     for (start, _) in body[..page.unwrap_or(body.len())].match_indices(['[', '{']) {
         if start >= end && may_begin_json(&body[..start], &body[start..]) {
             end = start + length(&body[start..])?;

@@ -94,7 +94,8 @@ impl RestClient {
         loop {
             let path = stock::listing(collection, &format!("page={page}"));
             let listed = self.get(&path, |body| stock::parse(body, &self.settings)).await?;
-            let (is_last, known) = (listed.len() < stock::PAGE, catalogue.len());
+            let is_last = listed.len() < stock::PAGE;
+            let known = catalogue.len();
             catalogue.extend(listed.into_iter().map(|listed| (listed.product.id.id, listed)));
             progress(catalogue.len());
             if is_last {
@@ -212,7 +213,8 @@ impl ShopApi for RestClient {
             ShopErrorKind::Denied => ShopError { message: NO_WRITE_ACCESS.to_owned(), ..error },
             // The usual advice promises a retry.
             ShopErrorKind::Overloaded => {
-                let (status, quote) = (response.status, quote(&response.body));
+                let status = response.status;
+                let quote = quote(&response.body);
                 ShopError { message: format!("the shop responds with the status {status}{quote}"), ..error }
             }
             _ => error,

@@ -118,7 +118,8 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
         let name = text(chosen, "display_key").or_else(|| text(chosen, "key")).filter(|name| !name.starts_with('_'))?;
         Some(json!({ "name": name, "value": text(chosen, "display_value").or_else(|| text(chosen, "value"))? }))
     });
-    let (sku, attributes) = (sku(of, settings), chosen.collect());
+    let sku = sku(of, settings);
+    let attributes = chosen.collect();
     let goods = Line { quantity, sku, attributes, parent: parent(of), total: total.max(Decimal::ZERO), ..line };
     // A coupon of 100 % can leave a cent below zero.
     if total >= -unit {

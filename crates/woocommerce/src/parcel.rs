@@ -88,7 +88,8 @@ pub fn trackings(listed: &[Json], shipment: &Shipment, replaced: Option<&str>) -
         let number = number?;
         listed.iter().find(|known| id_in(known, "tracking_number").is_some_and(|known| is_same(&known, number)))
     };
-    let (known, mut writes) = (find(shipment.tracking_number.as_deref()), Vec::new());
+    let known = find(shipment.tracking_number.as_deref());
+    let mut writes = Vec::new();
     if let Some(wrong) = find(replaced).filter(|wrong| Some(*wrong) != known) {
         writes.push(("DELETE", format!("/{}", id_in(wrong, "tracking_id").unwrap_or_default()), None));
     }

@@ -28,7 +28,8 @@ pub(super) fn collection(parent: Option<i64>) -> String {
 ///
 /// The random parameter defeats caches: a cached quantity would get the same delta in every round.
 pub(super) fn listing(collection: &str, selection: &str) -> String {
-    let (fields, nonce) = ("id,parent_id,type,sku,manage_stock,stock_quantity", RandomState::new().hash_one(()));
+    let fields = "id,parent_id,type,sku,manage_stock,stock_quantity";
+    let nonce = RandomState::new().hash_one(());
     format!("{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}")
 }
 

@@ -56,7 +56,8 @@ impl Totals {
             missing if missing > Decimal::ZERO => (LineKind::Fee, "Difference to the shop's total"),
             _ => (LineKind::Discount, "Difference to the shop's total"),
         };
-        let (total, is_reduction) = (missing - missing_tax, kind.may_be_negative());
+        let total = missing - missing_tax;
+        let is_reduction = kind.may_be_negative();
         let is_taxed = !missing_tax.is_zero();
         let explains = |rate: &Decimal| {
             total.checked_mul(*rate).is_some_and(|tax| (tax / Decimal::ONE_HUNDRED - missing_tax).abs() <= rounding)

@@ -43,7 +43,8 @@ impl<C: Command> FromRequest for Idempotent<C> {
     type Future = LocalBoxFuture<'static, Result<Self, ApiError>>;
 
     fn from_request(http: &HttpRequest, payload: &mut Payload) -> Self::Future {
-        let (http, payload) = (http.clone(), payload.take());
+        let http = http.clone();
+        let payload = payload.take();
         Box::pin(async move {
             let notes = RequestNotes::of(&http);
             notes.command(C::SPEC.name);

@@ -47,7 +47,8 @@ fn unquote(value: &str) -> &str {
 
 /// Splits `text` at every separator outside a quoted string (RFC 9110, section 5.6.4).
 fn split_outside_quotes(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     text.split(move |character| {
         match character {
             _ if escaped => escaped = false,

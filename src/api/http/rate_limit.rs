@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn each_client_has_its_own_limit() {
         let limit = RateLimit::per_second(2);
-        let (one, two) = (Principal::for_test("t", "one"), Principal::for_test("t", "two"));
+        let one = Principal::for_test("t", "one");
+        let two = Principal::for_test("t", "two");
         assert!(limit.check(&one).is_ok());
         assert!(limit.check(&one).is_ok());
         let problem = limit.check(&one).unwrap_err();

@@ -58,7 +58,10 @@ fn trace_id_of(traceparent: &[u8]) -> Option<TraceId> {
     let text = str::from_utf8(known).ok()?;
     let mut fields = text.split('-');
     let mut field = |length| fields.next().filter(|field| field.len() == length && is_lower_hex(field));
-    let (version, trace_id, parent_id, _flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
+    let version = field(2)?;
+    let trace_id = field(32)?;
+    let parent_id = field(16)?;
+    let _flags = field(2)?;
     let rest_allowed = rest.is_empty() || (version != "00" && rest.starts_with(b"-"));
     let zero = |field: &str| field.bytes().all(|byte| byte == b'0');
     let valid = version != "ff" && !zero(trace_id) && !zero(parent_id) && rest_allowed;

@@ -37,7 +37,8 @@ pub fn read(
 ) -> Result<Vec<DeadLetterView>, DbError> {
     let ids: Vec<&str> = found.iter().map(|dead_letter| dead_letter.order_id.as_str()).collect();
     let orders = queries::entries(db, tenant_id, &ids)?;
-    let (connections, sites) = (connection::all(db, tenant_id)?, Sites::read(db, tenant_id)?);
+    let connections = connection::all(db, tenant_id)?;
+    let sites = Sites::read(db, tenant_id)?;
     let connection = |to: Destination| connections.iter().find(|connection| connection.destination == to);
     let gateway = connection(Destination::Erp).and_then(|erp| gateways.open(erp).ok());
     let verification = |kind: Kind, channel: &str| -> Option<Verification> {

@@ -151,7 +151,8 @@ mod tests {
 
     #[test]
     fn safety_follows_from_outcome_and_verification() {
-        let (order, payment) = (Kind::Erp(MessageType::OrderCreated), Kind::Erp(MessageType::PaymentReceived));
+        let order = Kind::Erp(MessageType::OrderCreated);
+        let payment = Kind::Erp(MessageType::PaymentReceived);
         let looks = Some(Verification::LookupThenSend);
         for (kind, outcome, in_doubt, status, how, safety) in [
             (payment, Outcome::Unknown, true, Status::Rejected, looks, RetrySafety::OrderFirst),

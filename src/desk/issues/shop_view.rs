@@ -28,7 +28,8 @@ pub struct ShopIssuesView {
 /// Builds the views of these issues.
 pub fn read(db: &mut Db, tenant_id: &str, found: Vec<ShopIssues>) -> Result<Vec<ShopIssuesView>, DbError> {
     let ids: Vec<&str> = found.iter().filter_map(|open| open.order_id.as_deref()).collect();
-    let (orders, sites) = (queries::entries(db, tenant_id, &ids)?, Sites::read(db, tenant_id)?);
+    let orders = queries::entries(db, tenant_id, &ids)?;
+    let sites = Sites::read(db, tenant_id)?;
     let view = |open: ShopIssues| {
         let order = open.order_id.as_ref().and_then(|id| orders.get(id));
         ShopIssuesView::new(open, order, &sites)
@@ -38,7 +39,8 @@ pub fn read(db: &mut Db, tenant_id: &str, found: Vec<ShopIssues>) -> Result<Vec<
 
 impl ShopIssuesView {
     fn new(open: ShopIssues, order: Option<&Entry>, sites: &Sites) -> ShopIssuesView {
-        let (summary, external_id) = (open.summary.clone(), open.external_order_id.as_deref());
+        let summary = open.summary.clone();
+        let external_id = open.external_order_id.as_deref();
         let mut links = match order {
             Some(order) => sites.links(order, false),
             None => Links { shop: external_id.and_then(|id| sites.in_shop(&open.channel, id)), erp: None },

@@ -37,7 +37,8 @@ pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, DbEr
         .filter(orders::order_id.eq_any(ids))
         .select((orders::order_id, sql::<Integer>("octet_length(orders.document)"))))
         .load(conn))?;
-    let (mut sizes, mut bytes) = (sizes.into_iter().collect::<HashMap<_, _>>(), 0);
+    let mut sizes = sizes.into_iter().collect::<HashMap<_, _>>();
+    let mut bytes = 0;
     let fits = |id: &&&str| {
         bytes += sizes.remove(**id).unwrap_or_default();
         bytes <= MAX_PAGE_BYTES

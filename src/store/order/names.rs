@@ -115,7 +115,8 @@ pub fn add<'a>(
 /// too. The order must be locked.
 pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, new: &Order) -> Result<(), DbError> {
     // The payment reference stays, because a recorded payment may have it too.
-    let (mut ended, new) = (of(&Order { payment: None, ..old.clone() }), of(new));
+    let mut ended = of(&Order { payment: None, ..old.clone() });
+    let new = of(new);
     // Version 0.1 kept the spaces around an address.
     ended.extend(old.customer.iter().filter_map(|customer| Some(customer.email.as_ref()?.to_lowercase())));
     remove(db, (tenant_id, order_id), ended.difference(&new).cloned().collect())?;

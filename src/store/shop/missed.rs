@@ -53,7 +53,8 @@ impl Missed {
                 self.add(&path);
             }
         }
-        let (all, paths) = (self.all.load(Ordering::Relaxed), self.paths().clone());
+        let all = self.all.load(Ordering::Relaxed);
+        let paths = self.paths().clone();
         if all || !paths.is_empty() {
             let only = (!all).then(|| paths.clone());
             pool.run(move |db| make_due(db, only.as_ref())).await?;

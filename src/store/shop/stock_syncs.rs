@@ -122,7 +122,8 @@ pub fn due(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
 
 /// Claims a due round for the time `hold`. Returns `None` if another process was first.
 pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lease>, DbError> {
-    let (now, token) = (db.now()?, uuid::Uuid::new_v4().simple().to_string());
+    let now = db.now()?;
+    let token = uuid::Uuid::new_v4().simple().to_string();
     let row = syncs::table.find((&sync.tenant_id, &sync.channel));
     let due = row.filter(is_active()).filter(syncs::next_round_at.le(now));
     let claimed: Option<StockSync> = on_db!(db, conn => diesel::update(due)

@@ -57,7 +57,8 @@ pub fn record(
 ) -> Result<(), DbError> {
     db.transaction(db::LOCK_WAIT, |db| {
         let skus: Vec<&str> = figures.iter().map(|(sku, _)| sku.as_str()).collect();
-        let (known, now) = (lock(db, tenant_id, &skus)?, db.now()?);
+        let known = lock(db, tenant_id, &skus)?;
+        let now = db.now()?;
         let known: BTreeMap<&str, &Row> = known.iter().map(|row| (row.sku.as_str(), row)).collect();
         // What was pending may be in the new figure, so the available quantity can change even if
         // the figure does not.

@@ -296,7 +296,8 @@ impl<'a> Plan<'a> {
     }
 
     fn what_it_adds(&self, stale: &Snapshot) -> Option<&'static str> {
-        let (current, ours) = (&self.facts.current, self.facts.ours.as_ref());
+        let current = &self.facts.current;
+        let ours = self.facts.ours.as_ref();
         let is_cancellation = stale.stage == Stage::Cancelled && current.stage != Stage::Cancelled;
         if ours.is_none() && stale.stage == Stage::Purchased && matches!(current.stage, Stage::Open | Stage::Failed) {
             Some("a purchase")

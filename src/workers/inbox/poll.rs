@@ -183,7 +183,9 @@ impl Poll<'_> {
         let page_size = self.shop.page_size;
         let larger = (page_size * 4).min(shop::MAX_PAGE);
         let mut since = self.api.safe_cursor(self.shop.seen_until - OVERLAP).await?;
-        let (mut page, mut advances, mut last_page) = (1, 0, Vec::new());
+        let mut page = 1;
+        let mut advances = 0;
+        let mut last_page = Vec::new();
         while advances < MAX_ADVANCES && page <= MAX_PAGES {
             let payloads = match self.api.changed_orders(since, page_size, page).await {
                 Ok(payloads) => payloads,
@@ -236,7 +238,8 @@ impl Poll<'_> {
         let now = self.inbox.read(self.shop, |db, _| db.now()).await?;
         let mut newest = None;
         for payload in payloads {
-            let (order_id, snapshot) = (self.connector.order_id(payload), self.parse(payload));
+            let order_id = self.connector.order_id(payload);
+            let snapshot = self.parse(payload);
             newest = newest.max(snapshot.as_ref().and_then(|snapshot| snapshot.modified_at).filter(|at| *at < now));
             if let Some(order_id) = &order_id
                 && !self.has_changed(order_id, payload, snapshot).await?

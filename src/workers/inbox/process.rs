@@ -135,7 +135,8 @@ impl Job<'_> {
     async fn load_snapshots(&self, key: &OrderKey) -> Result<(Facts, ShopOrder, bool), Problem> {
         let first_day =
             self.connector.first_day(&self.shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
-        let (key_copy, ttl) = (key.clone(), self.inbox.response_ttl);
+        let key_copy = key.clone();
+        let ttl = self.inbox.response_ttl;
         let loaded = self.inbox.read(self.shop, move |db, shop| {
             let restored_at = connection::restored_within(db, &shop.tenant_id, ttl)?;
             let peers = (connectors::capabilities(db, &shop.tenant_id)?, is_notified(db, shop)?);
@@ -186,7 +187,8 @@ impl Job<'_> {
     /// Reads our order and its issues. Returns `false` if the event is not its order's next one any
     /// more, because another process has completed it.
     async fn refresh(&self, key: &OrderKey, row: &ShopOrder, facts: &mut Facts) -> Result<bool, DbError> {
-        let (key, identity) = (key.clone(), row.identity.clone());
+        let key = key.clone();
+        let identity = row.identity.clone();
         let loaded = self.inbox.read(self.shop, move |db, _| {
             let now = db.now()?;
             let order = order::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?;
@@ -315,7 +317,9 @@ impl Job<'_> {
         facts: Facts,
         raised: Vec<Issue>,
     ) -> Result<(), DbError> {
-        let (event, ttl, key_retention) = (self.event.clone(), self.inbox.response_ttl, self.inbox.key_retention);
+        let event = self.event.clone();
+        let ttl = self.inbox.response_ttl;
+        let key_retention = self.inbox.key_retention;
         // Only what arrived is kept. An order that waits for the shop is fetched with every poll.
         let is_repeated_fetch = is_repeat && event.source == Source::Fetch;
         let is_kept = !event.body.is_empty() && !is_repeated_fetch;
@@ -352,7 +356,8 @@ impl Job<'_> {
 
     /// Completes an event that names no order. That is an issue if it should have.
     async fn complete_without_order(&self) -> Result<(), DbError> {
-        let (event, ttl) = (self.event.clone(), self.inbox.response_ttl);
+        let event = self.event.clone();
+        let ttl = self.inbox.response_ttl;
         let error = if self.topic_of(&event) == Topic::Unrelated { None } else { self.parse(&event.body).err() };
         self.inbox
             .write(self.shop, move |db, shop| {
@@ -419,7 +424,8 @@ fn load_our_order(
     identity: Option<String>,
     now: Timestamp,
 ) -> Result<OurOrder, DbError> {
-    let (content, (paid, refunded)) = (order::whole(db, &key.tenant_id, &row)?, row.paid_and_refunded()?);
+    let content = order::whole(db, &key.tenant_id, &row)?;
+    let (paid, refunded) = row.paid_and_refunded()?;
     let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
     let ledger = Ledger { shipments: shipment::read(&shipment_rows)?, refunds: refund::read(&refund_rows)? };

@@ -116,7 +116,8 @@ mod tests {
     fn an_older_snapshot_is_not_applied() {
         let webhook = |name, date| (Source::Webhook, Topic::Updated, name, Some(date));
         let fetched = |name, date| (Source::Fetch, Topic::Updated, name, date);
-        let (first, deletion) = (webhook("a", 5), (Source::Webhook, Topic::Updated, "", None));
+        let first = webhook("a", 5);
+        let deletion = (Source::Webhook, Topic::Updated, "", None);
         let restored = (Source::Webhook, Topic::Restored, "b", Some(5));
         let cases: &[(&str, &[Arrival], &str, bool)] = &[
             ("a newer one applies", &[first, webhook("b", 6)], "b", false),

@@ -54,7 +54,8 @@ pub struct Notification {
 /// The notification that is due, and what the recipient knows after it. `None` if there is no news.
 #[must_use]
 pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced)> {
-    let (mut announced, mut news) = (known.clone(), Vec::new());
+    let mut announced = known.clone();
+    let mut news = Vec::new();
     // A removed connection gets no recovery notification.
     announced.down.retain(|id| facts.connections.iter().any(|connection| connection.id.to_string() == *id));
     for connection in &facts.connections {

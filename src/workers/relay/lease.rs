@@ -216,7 +216,8 @@ fn blocked(db: &mut Db, connection: &Connection, candidates: &[Candidate]) -> Re
 
 /// Records the attempt of an expired lease as unknown.
 fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timestamp) -> Result<Candidate, DbError> {
-    let (tenant_id, lease_end) = (&connection.tenant_id, lost.next_attempt_at);
+    let tenant_id = &connection.tenant_id;
+    let lease_end = lost.next_attempt_at;
     let ending = attempt::Ending {
         outcome: Outcome::Unknown,
         code: Some(AttemptCode::TakenOver),
@@ -226,8 +227,9 @@ fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timesta
     attempt::end(db, tenant_id, slice::from_ref(&lost.message_id), &ending, lease_end)?;
     // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead,
     // the other relay is alive and its request is still in flight.
-    let (counted_attempts, failing_since, unknown_since) =
-        (lost.counted_attempts + 1, lost.failing_since.or(Some(lease_end)), Some(now));
+    let counted_attempts = lost.counted_attempts + 1;
+    let failing_since = lost.failing_since.or(Some(lease_end));
+    let unknown_since = Some(now);
     on_db!(db, conn => diesel::update(outbox::table.find((tenant_id, &lost.message_id)))
         .set((outbox::counted_attempts.eq(counted_attempts), outbox::failing_since.eq(failing_since), outbox::unknown_since.eq(unknown_since)))
         .execute(conn))?;

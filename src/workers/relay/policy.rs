@@ -51,7 +51,9 @@ impl DeliveryPolicy {
     /// The default settings.
     #[cfg(test)]
     pub(super) fn example() -> DeliveryPolicy {
-        let (base, cap, budget) = (Duration::from_secs(1), Duration::from_mins(15), Duration::from_hours(72));
+        let base = Duration::from_secs(1);
+        let cap = Duration::from_mins(15);
+        let budget = Duration::from_hours(72);
         DeliveryPolicy {
             retry: RetryPolicy { base, cap, attempts: 20, budget },
             settle_window: Duration::from_mins(2),

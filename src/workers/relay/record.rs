@@ -96,7 +96,8 @@ pub(super) fn commit_attempts(
 /// Splits attempts into batches with at most one attempt per order. A cancellation and a payment of
 /// one order may finish together, and each must see the order as the other left it.
 fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
-    let (mut batches, mut rest) = (Vec::new(), Vec::from_iter(finished));
+    let mut batches = Vec::new();
+    let mut rest = Vec::from_iter(finished);
     while !rest.is_empty() {
         let mut orders = HashSet::new();
         let (batch, later) = rest.into_iter().partition(|attempt| orders.insert(&attempt.leased.order_id));

@@ -216,7 +216,8 @@ mod tests {
 
     #[test]
     fn only_a_definite_response_clears_an_unknown_outcome() {
-        let (earlier, now) = (Some(ago(60)), Some(now()));
+        let earlier = Some(ago(60));
+        let now = Some(now());
         for (report, if_certain, if_unknown) in [
             (failed(Failure::Rejected), None, None),
             (failed(Failure::Conflict), now, now),

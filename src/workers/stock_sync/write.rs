@@ -42,7 +42,8 @@ impl StockSyncer {
         changes.sort_by_cached_key(|change| (random.hash_one(change.id.parent), random.hash_one(change.id)));
         let groups = changes.chunk_by(|one, other| one.id.parent == other.id.parent);
         let batches: Vec<&[Change]> = groups.flat_map(|group| group.chunks(BATCH)).collect();
-        let (mut result, mut failures) = (Ok(()), 0);
+        let mut result = Ok(());
+        let mut failures = 0;
         for batch in batches {
             match self.write_batch(lease, api, batch, written).await {
                 Ok(()) => failures = 0,
@@ -62,7 +63,8 @@ impl StockSyncer {
         batch: &[Change],
         written: &mut Written,
     ) -> Result<(), SyncError> {
-        let (parent, ids) = (batch[0].id.parent, batch.iter().map(|change| change.id.id).collect::<Vec<_>>());
+        let parent = batch[0].id.parent;
+        let ids = batch.iter().map(|change| change.id.id).collect::<Vec<_>>();
         let products = api.products_by_id(parent, &ids).await.map_err(SyncError::Write)?;
         let still_due = |change: &Change| {
             let product = products.iter().find(|product| product.id == change.id)?;

@@ -73,12 +73,14 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
         return None;
     }
     let currency = Currency::from_code(&order.currency)?;
-    let (whole, minor_unit) = (amount(line)?, currency.minor_unit());
+    let whole = amount(line)?;
+    let minor_unit = currency.minor_unit();
     let mut parts = Vec::new();
     // Half a minor unit of rounding in a tax is many times that in its base.
     let mut tolerance = minor_unit;
     for tax in &line.taxes {
-        let (rate, tax_amount) = (tax.rate? / Decimal::ONE_HUNDRED, tax.amount?);
+        let rate = tax.rate? / Decimal::ONE_HUNDRED;
+        let tax_amount = tax.amount?;
         if !tax_amount.is_zero() {
             let included = if order.prices_include_tax { tax_amount } else { Decimal::ZERO };
             parts.push((tax, tax_amount.checked_div(rate)?.checked_add(included)?));
@@ -94,7 +96,8 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
     }
     // An error in the base matters least at the lowest rate, so that part takes the remainder.
     parts.sort_by_key(|(tax, _)| std::cmp::Reverse(tax.rate));
-    let (mut lines, mut rest) = (Vec::new(), whole);
+    let mut lines = Vec::new();
+    let mut rest = whole;
     for (index, (tax, base)) in parts.iter().enumerate() {
         let total = if index + 1 == parts.len() { rest } else { rounded(*base, currency.minor_digits()) };
         rest -= total;

@@ -41,7 +41,8 @@ pub fn amount(line: &OrderLine) -> Option<Decimal> {
 pub fn tax(line: &OrderLine, includes_tax: bool) -> Option<Decimal> {
     let sum_of = |figure: fn(&Tax) -> Option<Decimal>| sum(line.taxes.iter().map(figure));
     sum_of(|tax| tax.amount).or_else(|| {
-        let (amount, rate) = (amount(line)?, sum_of(|tax| tax.rate)? / Decimal::ONE_HUNDRED);
+        let amount = amount(line)?;
+        let rate = sum_of(|tax| tax.rate)? / Decimal::ONE_HUNDRED;
         let untaxed = if includes_tax { amount.checked_div(Decimal::ONE + rate)? } else { amount };
         untaxed.checked_mul(rate)
     })

@@ -126,7 +126,8 @@ fn named_lines(RefundedLine { line_id, qty, amount }: &RefundedLine, order: &Ord
     let whole = sum(sold.iter().map(|line| gross(line, order)));
     let by_quantity = || whole?.checked_mul(*qty)?.checked_div(sold.first()?.qty);
     let Some(amount) = amount.or_else(by_quantity).map(|amount| rounded(amount, digits)) else { return Vec::new() };
-    let (mut lines, mut rest) = (Vec::new(), amount);
+    let mut lines = Vec::new();
+    let mut rest = amount;
     for (index, line) in sold.iter().enumerate() {
         let share = || gross(line, order)?.checked_div(whole?)?.checked_mul(amount);
         let share = if index + 1 == sold.len() { rest } else { rounded(share().unwrap_or_default(), digits) };

@@ -47,7 +47,8 @@ impl Driver for SandboxDriver {
     }
 
     fn open(&self, settings: Settings<'_>, _: &Access) -> Result<Box<dyn Gateway>, Failure> {
-        let (tenant_id, orders) = (settings.tenant_id.to_owned(), Arc::clone(&self.orders));
+        let tenant_id = settings.tenant_id.to_owned();
+        let orders = Arc::clone(&self.orders);
         Ok(Box::new(Sandbox { tenant_id, orders }))
     }
 }

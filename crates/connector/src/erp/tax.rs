@@ -180,7 +180,8 @@ fn of_rate<'a>(
         [tax] => Ok(Some(tax)),
         _ => {
             let alone = country.map(|country| format!("; for {country} only, use --tax {country}:{rate}=ID"));
-            let (each, alone) = (options(None), alone.unwrap_or_default());
+            let each = options(None);
+            let alone = alone.unwrap_or_default();
             Err(format!("the ERP has several matching taxes; choose one: {each}{alone}"))
         }
     }
@@ -264,7 +265,8 @@ mod tests {
 
     #[test]
     fn the_most_specific_choice_is_used_or_reported() {
-        let (both, zero) = (["21=14", "ES:21.0=57"], ["EU:0=11", "EXPORT:0=10"]);
+        let both = ["21=14", "ES:21.0=57"];
+        let zero = ["EU:0=11", "EXPORT:0=10"];
         for (rate, exemption, country, choices, found) in [
             (21, None, Some("ES"), &both[..], Ok(Some(57))),
             (21, None, Some("NL"), &both, Ok(Some(14))),

@@ -98,7 +98,8 @@ pub const PAYMENT: &str = "Payment received:";
 /// The texts that identify this payment's note; any one suffices. After a restore a payment is
 /// resent under new ids, so the text before the ids also counts if it includes a reference.
 pub fn markers(delivery: &Outgoing) -> Result<Vec<String>, Failure> {
-    let (note, has_reference) = (payment(delivery)?, super::payment::read(delivery)?.reference.is_some());
+    let note = payment(delivery)?;
+    let has_reference = super::payment::read(delivery)?.reference.is_some();
     let what = note.rsplit_once("\nPayment: ").filter(|_| has_reference).map(|(what, _)| format!("{what}\nPayment: "));
     Ok(what.into_iter().chain([delivery.message_id.clone()]).collect())
 }

@@ -136,7 +136,8 @@ impl Webhook {
     }
 
     async fn post(&self, delivery: &Envelope<'_>) -> Result<Response, Failure> {
-        let (id, timestamp) = (delivery.message_id, delivery.now.and_utc().timestamp());
+        let id = delivery.message_id;
+        let timestamp = delivery.now.and_utc().timestamp();
         let request = Request::new("POST", self.url.clone())
             .header("content-type", "application/json")
             .header("webhook-id", id)
@@ -291,7 +292,8 @@ impl Gateway for Webhook {
         let peer = self.client.peer();
         let request = self.lookup_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
         let response = self.client.send(request).await?;
-        let (status, looks_up) = (response.status, self.unknown_outcome == UnknownOutcome::Lookup);
+        let status = response.status;
+        let looks_up = self.unknown_outcome == UnknownOutcome::Lookup;
         let wrong = |text: &str| Err(Failure::Misconfigured(format!("{peer} returned {status}: {text}")));
         match status {
             401 | 403 => wrong(&format!("the secret was rejected; check {UNAUTHORIZED_HINT}")),

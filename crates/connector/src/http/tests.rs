@@ -76,7 +76,8 @@ async fn a_process_frozen_while_uploading_does_not_complete_the_request() {
 #[tokio::test]
 async fn a_server_that_acknowledges_early_still_gets_the_whole_request() {
     for headers in ["", "connection: close\r\n"] {
-        let ((listener, url), client) = (server().await, client());
+        let (listener, url) = server().await;
+        let client = client();
         let receive = async {
             let response = format!("HTTP/1.1 200 OK\r\n{headers}content-length: 0\r\n\r\n");
             let mut rest = Vec::new();
@@ -91,7 +92,8 @@ async fn a_server_that_acknowledges_early_still_gets_the_whole_request() {
 
 #[tokio::test]
 async fn an_early_acknowledgement_is_an_unknown_outcome_if_the_upload_fails() {
-    let ((listener, url), client) = (server().await, client());
+    let (listener, url) = server().await;
+    let client = client();
     let receive = respond_early(&listener, "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").map(drop);
     let ((), result) = tokio::join!(receive, client.send(large_request(url)));
     assert!(matches!(result, Err(Failure::Unknown(_))), "{result:?}");
@@ -99,7 +101,8 @@ async fn an_early_acknowledgement_is_an_unknown_outcome_if_the_upload_fails() {
 
 #[tokio::test]
 async fn an_early_rejection_ends_the_upload() {
-    let ((listener, url), client) = (server().await, client());
+    let (listener, url) = server().await;
+    let client = client();
     let receive = respond_early(&listener, "HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n");
     let (mut stream, result) = tokio::join!(receive, client.send(large_request(url)));
     assert_eq!(result.unwrap().status, 413);
@@ -121,7 +124,8 @@ async fn a_response_is_read_however_it_is_framed() {
         ("200 OK\r\ncontent-length: 9\r\n\r\n{", None),
         ("404 Not Found\r\ncontent-length: 9\r\n\r\n{", None),
     ] {
-        let ((listener, url), client) = (server().await, client());
+        let (listener, url) = server().await;
+        let client = client();
         let response = format!("HTTP/1.1 {response}");
         let request = Request::new("POST", url).body("{}".to_owned()).max_response(4);
         let ((), result) = tokio::join!(respond_early(&listener, &response).map(drop), client.send(request));

@@ -92,7 +92,8 @@ pub fn crash_replay(session: &mut Session<'_>) -> RuleResult {
 
 pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
     let Some(restart) = &session.hooks.restart else { return not_tested("needs --restart") };
-    let (mut keys, mut interrupted) = (0, 0);
+    let mut keys = 0;
+    let mut interrupted = 0;
     for _ in 0..CRASHES {
         let mut unfinished = Vec::new();
         for worker in crash_under_load(session, restart)? {
@@ -148,8 +149,11 @@ impl Worker {
 
 /// Runs `restart` under continuous load, because it is unknown when the command will strike.
 fn crash_under_load(session: &Session<'_>, restart: &Hook<'_>) -> Result<Vec<Worker>, Error> {
-    let (client, latency, concurrency) = (&session.client, session.profile.latency, session.options.concurrency);
-    let (started, restarted) = (&Barrier::new(concurrency as usize + 1), &AtomicBool::new(false));
+    let client = &session.client;
+    let latency = session.profile.latency;
+    let concurrency = session.options.concurrency;
+    let started = &Barrier::new(concurrency as usize + 1);
+    let restarted = &AtomicBool::new(false);
     let work = move |index: u32| {
         let mut worker = Worker::default();
         started.wait();

@@ -78,7 +78,8 @@ impl Server {
         let shared = Arc::clone(&server);
         thread::spawn(move || {
             for socket in listener.incoming().flatten() {
-                let (server, tls) = (Arc::clone(&shared), tls.clone());
+                let server = Arc::clone(&shared);
+                let tls = tls.clone();
                 thread::spawn(move || match tls {
                     None => server.serve(&socket, &socket),
                     Some(config) => {

@@ -59,7 +59,8 @@ fn read_offset(text: &str) -> Option<TimeDelta> {
     if bytes.len() != 6 || bytes[3] != b':' {
         return None;
     }
-    let (hours, minutes) = (digits(&text[1..3])?, digits(&text[4..6])?);
+    let hours = digits(&text[1..3])?;
+    let minutes = digits(&text[4..6])?;
     if hours > 23 || minutes > 59 {
         return None;
     }

@@ -111,7 +111,8 @@ impl Violations {
     /// Adds a violation where `amount` has more digits after the point than its currency.
     pub fn check_digits(&mut self, pointer: &str, amount: Decimal, currency: Currency) {
         if !currency.can_express(amount) {
-            let (name, digits) = (currency.code(), currency.minor_digits());
+            let name = currency.code();
+            let digits = currency.minor_digits();
             let message = format!("An amount of {name} may have at most {digits} decimal places.");
             self.add(pointer, code::TOO_MANY_DIGITS, message);
         }

@@ -156,7 +156,8 @@ impl Parser<'_> {
     /// Finds the end of the string, and leaves escapes to `serde_json`.
     fn string(&mut self) -> Result<String, Malformed> {
         let start = self.at;
-        let (mut end, mut escaped) = (start + 1, false);
+        let mut end = start + 1;
+        let mut escaped = false;
         loop {
             match self.text.as_bytes().get(end) {
                 Some(b'"') => break,

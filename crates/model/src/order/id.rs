@@ -37,7 +37,8 @@ mod tests {
 
     #[test]
     fn generated_ids_are_unique_and_reserved() {
-        let (one, two) = (new_order_id(), new_order_id());
+        let one = new_order_id();
+        let two = new_order_id();
         assert_ne!(one, two);
         assert!(!may_be_chosen(&one));
     }

@@ -149,7 +149,8 @@ async fn a_valid_traceparent_reaches_the_handler_the_response_and_the_log() {
 
 #[actix_web::test]
 async fn each_request_without_a_traceparent_gets_a_new_trace() {
-    let (one, two) = (send(post("/orders/1")).await, send(post("/orders/1")).await);
+    let one = send(post("/orders/1")).await;
+    let two = send(post("/orders/1")).await;
     let one_id = one.header("x-trace-id").unwrap();
     assert!(one_id.len() == 32 && crate::api::http::trace_id::is_lower_hex(one_id) && one.body == one_id.as_bytes());
     assert_ne!(one.header("x-trace-id"), two.header("x-trace-id"));
