@@ -103,7 +103,8 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
             // `|| ''` hides the column from PostgreSQL's statistics. Another tenant's rejected
             // orders can skew them and cause a full table scan.
             let column = if status == Status::Confirmed { "orders.status = " } else { "orders.status || '' = " };
-            rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str())).filter(sql::<Bool>(partial_index_predicate(status)));
+            rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str()));
+            rows = rows.filter(sql::<Bool>(partial_index_predicate(status)));
         }
         if let Some(channel) = &filter.channel {
             rows = rows.filter(orders::channel.eq(channel));
@@ -158,7 +159,8 @@ fn scan_limit(db: &mut Db, tenant_id: &str, status: Status, after: Option<&Curso
             .select((orders::created_at, orders::order_id))
             .into_boxed();
         after_cursor!(rows, after, (orders::created_at, orders::order_id));
-        rows.order((orders::created_at.desc(), orders::order_id.desc())).offset(MAX_SCANNED_ROWS - 1).limit(1).first(conn).optional()
+        let newest_first = (orders::created_at.desc(), orders::order_id.desc());
+        rows.order(newest_first).offset(MAX_SCANNED_ROWS - 1).limit(1).first(conn).optional()
     })?;
     Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
 }

@@ -400,7 +400,8 @@ pub fn list(
             .select(Row::as_select())
             .into_boxed();
         if let Some((since, id)) = after {
-            rows = rows.filter(issues::created_at.lt(since).or(issues::created_at.eq(since).and(issues::issue_id.lt(id))));
+            let tie = issues::created_at.eq(since).and(issues::issue_id.lt(id));
+            rows = rows.filter(issues::created_at.lt(since).or(tie));
         }
         rows.order((issues::created_at.desc(), issues::issue_id.desc())).limit(limit).load(conn)
     })?;

@@ -106,8 +106,8 @@ pub enum EventData {
 /// The events of an order, oldest first, or `None` if the order does not exist.
 pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Vec<Event>>, DbError> {
     db.snapshot(|db| {
-        let order_exists: bool = on_db!(&mut *db, conn => diesel::select(exists(orders::table.find((tenant_id, order_id))))
-            .get_result(conn))?;
+        let order = orders::table.find((tenant_id, order_id));
+        let order_exists: bool = on_db!(&mut *db, conn => diesel::select(exists(order)).get_result(conn))?;
         if !order_exists {
             return Ok(None);
         }

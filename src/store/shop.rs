@@ -305,7 +305,11 @@ pub fn set_webhook_error(db: &mut Db, shop: &Shop, error: Option<&str>, disabled
     }
     let since = if error.is_some() { Some(shop.webhook_error_since.unwrap_or(db.now()?)) } else { None };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
-        .set((shops::webhook_error.eq(error), shops::webhook_error_since.eq(since), shops::webhook_disabled.eq(disabled)))
+        .set((
+            shops::webhook_error.eq(error),
+            shops::webhook_error_since.eq(since),
+            shops::webhook_disabled.eq(disabled),
+        ))
         .execute(conn))?;
     Ok(())
 }

@@ -220,7 +220,11 @@ impl<'a> NewStock<'a> {
 
     fn update(&self, db: &mut Db) -> Result<(), DbError> {
         on_db!(db, conn => diesel::update(stock::table.find((self.tenant_id, self.sku)))
-            .set((stock::on_hand.eq(self.on_hand), stock::read_at.eq(self.read_at), stock::updated_at.eq(self.updated_at)))
+            .set((
+                stock::on_hand.eq(self.on_hand),
+                stock::read_at.eq(self.read_at),
+                stock::updated_at.eq(self.updated_at),
+            ))
             .execute(conn))?;
         Ok(())
     }

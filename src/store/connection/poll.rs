@@ -73,7 +73,8 @@ pub fn rewind(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbErr
     let Some(until) = erp.polled_until else { return Ok(()) };
     // The value must change, or a running poll would overwrite it.
     let back = (now - REWIND).min(until - Duration::from_secs(1));
-    on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp))).set(polled_until.eq(back)).execute(conn))?;
+    let row = table.find((&erp.tenant_id, Destination::Erp));
+    on_db!(db, conn => diesel::update(row).set(polled_until.eq(back)).execute(conn))?;
     Ok(())
 }
 

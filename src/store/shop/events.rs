@@ -202,7 +202,10 @@ pub fn last_received_at(db: &mut Db, shop: &Shop) -> Result<Option<Timestamp>, D
 pub fn complete(db: &mut Db, tenant_id: &str, event_id: &str, forget_at: Option<Timestamp>) -> Result<bool, DbError> {
     let row = events::table.find((tenant_id, event_id)).filter(events::due_at.is_not_null());
     let changed = on_db!(db, conn => match forget_at {
-        Some(at) => diesel::update(row).set((events::due_at.eq(None::<Timestamp>), events::forget_at.eq(at))).execute(conn),
+        Some(at) => {
+            let processed = (events::due_at.eq(None::<Timestamp>), events::forget_at.eq(at));
+            diesel::update(row).set(processed).execute(conn)
+        }
         None => diesel::delete(row).execute(conn),
     })?;
     Ok(changed == 1)

@@ -354,7 +354,10 @@ impl<'a> Plan<'a> {
     }
 
     fn raise(&mut self, issue: Issue) {
-        let is_same = |action: &Action| matches!(action, Action::Raise(other) if other.code == issue.code && other.subject == issue.subject);
+        let is_same = |action: &Action| match action {
+            Action::Raise(other) => other.code == issue.code && other.subject == issue.subject,
+            _ => false,
+        };
         if !self.actions.iter().any(is_same) {
             self.actions.push(Action::Raise(issue));
         }

@@ -91,7 +91,8 @@ impl Inbox {
             Err(PollError::Db(error)) => return Err(error),
             Err(PollError::Shop(error)) => {
                 log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), error:% = error; "shop poll failed");
-                (Some(format!("The shop cannot be polled for changes: {error}.")), retry_delay(error.kind, failing_for))
+                let message = format!("The shop cannot be polled for changes: {error}.");
+                (Some(message), retry_delay(error.kind, failing_for))
             }
         };
         self.write(&shop, move |db, shop| {
@@ -233,14 +234,15 @@ impl Poll<'_> {
             .await
     }
 
-    /// Queues the orders that are news. Returns the latest date that is not in the future.
+    /// Queues the orders that have changed. Returns the latest date that is not in the future.
     async fn queue_page(&self, payloads: &[String]) -> Result<Option<Timestamp>, DbError> {
         let now = self.inbox.read(self.shop, |db, _| db.now()).await?;
         let mut newest = None;
         for payload in payloads {
             let order_id = self.connector.order_id(payload);
             let snapshot = self.parse(payload);
-            newest = newest.max(snapshot.as_ref().and_then(|snapshot| snapshot.modified_at).filter(|at| *at < now));
+            let modified_at = snapshot.as_ref().and_then(|snapshot| snapshot.modified_at);
+            newest = newest.max(modified_at.filter(|at| *at < now));
             if let Some(order_id) = &order_id
                 && !self.has_changed(order_id, payload, snapshot).await?
             {
@@ -263,9 +265,11 @@ impl Poll<'_> {
             self.inbox.read(self.shop, move |db, _| Ok((events::latest(db, &key)?, snapshots::find(db, &key)?)));
         let (latest, row) = known.await?;
         let stored_date = row.as_ref().and_then(|row| row.modified_at);
-        let known = latest.map(|event| event.body).filter(|body| !body.is_empty()).or(row.and_then(|row| row.snapshot));
-        let Some(known) = known else {
-            return Ok(stored_date.is_none() || polled.and_then(|polled| polled.modified_at) != stored_date);
+        let queued = latest.map(|event| event.body).filter(|body| !body.is_empty());
+        let applied = row.and_then(|row| row.snapshot);
+        let Some(known) = queued.or(applied) else {
+            let polled_date = polled.and_then(|polled| polled.modified_at);
+            return Ok(stored_date.is_none() || polled_date != stored_date);
         };
         Ok(match (polled, self.parse(&known)) {
             (Some(polled), Some(known)) => !adds_nothing(polled, known),
@@ -328,7 +332,8 @@ impl Poll<'_> {
 
     /// A shop disables a webhook after a few failures in a row, and only an operator enables it.
     async fn check_webhooks(&self) -> Result<(), PollError> {
-        let webhooks = match self.api.webhooks(&format!("{}{}", shop::WEBHOOK_PREFIX, self.shop.path)).await {
+        let path = format!("{}{}", shop::WEBHOOK_PREFIX, self.shop.path);
+        let webhooks = match self.api.webhooks(&path).await {
             Ok(webhooks) => webhooks,
             Err(error) if self.shop.webhook_disabled || error.kind == ShopErrorKind::Overloaded => {
                 let delay = retry_delay(error.kind, Duration::ZERO).unwrap_or_default().max(WITHOUT_WEBHOOKS);
@@ -362,8 +367,9 @@ fn adds_nothing(polled: Snapshot, known: Snapshot) -> bool {
         )
     };
     let is_same_version = (polled.modified_at, &polled.status) == (known.modified_at, &known.status);
-    let (polled_parts, known_parts) = (parts(&polled), parts(&known));
-    let is_partial = polled_parts.0 < known_parts.0 || polled_parts.1 < known_parts.1;
+    let (polled_lines, polled_addresses) = parts(&polled);
+    let (known_lines, known_addresses) = parts(&known);
+    let is_partial = polled_lines < known_lines || polled_addresses < known_addresses;
     // The links in a summary differ between webhooks and the API.
     let comparable = |snapshot| Snapshot { summary: Summary::default(), ..snapshot };
     (is_same_version && is_partial) || comparable(polled) == comparable(known)

@@ -139,10 +139,13 @@ impl Job<'_> {
         let ttl = self.inbox.response_ttl;
         let loaded = self.inbox.read(self.shop, move |db, shop| {
             let restored_at = connection::restored_within(db, &shop.tenant_id, ttl)?;
-            let peers = (connectors::capabilities(db, &shop.tenant_id)?, is_notified(db, shop)?);
-            Ok((snapshots::find(db, &key_copy)?, events::latest(db, &key_copy)?, restored_at, peers))
+            let erp = connectors::capabilities(db, &shop.tenant_id)?;
+            let is_notified = is_notified(db, shop)?;
+            let stored = snapshots::find(db, &key_copy)?;
+            let latest = events::latest(db, &key_copy)?;
+            Ok((stored, latest, restored_at, erp, is_notified))
         });
-        let (stored, latest, restored_at, (erp, is_notified)) = loaded.await.map_err(|error| unavailable(&error))?;
+        let (stored, latest, restored_at, erp, is_notified) = loaded.await.map_err(|error| unavailable(&error))?;
         let event = self.event;
         let is_repeat = stored.as_ref().is_some_and(|row| row.snapshot.as_ref() == Some(&event.body));
         let stored = stored.map(|row| {
@@ -181,7 +184,8 @@ impl Job<'_> {
         }
         let queued = self.parse(&latest.body).ok()?;
         let is_same_order = queued.identity.is_none() || queued.identity == current.identity;
-        (is_same_order && (queued.deleted || queued.modified_at >= current.modified_at)).then_some(queued)
+        let is_newer = queued.deleted || queued.modified_at >= current.modified_at;
+        (is_same_order && is_newer).then_some(queued)
     }
 
     /// Reads our order and its issues. Returns `false` if the event is not its order's next one any
@@ -204,7 +208,9 @@ impl Job<'_> {
         {
             facts.previous = Some(facts.current.clone());
         }
-        (facts.now, facts.ours, facts.issues) = (now, ours, issues);
+        facts.now = now;
+        facts.ours = ours;
+        facts.issues = issues;
         Ok(next.as_ref() == Some(&self.event.event_id))
     }
 
@@ -297,10 +303,8 @@ impl Job<'_> {
                 }
                 // It may still commit or roll back. The event stays pending and retries this key.
                 Ok(Outcome::InProgress { .. }) => {
-                    return Err(Problem::unavailable(
-                        format!("the command with the key {key} is still in progress"),
-                        1,
-                    ));
+                    let detail = format!("the command with the key {key} is still in progress");
+                    return Err(Problem::unavailable(detail, 1));
                 }
                 Err(problem) if is_about_the_command(&problem) => return Ok(Some(rejected(problem))),
                 Err(problem) => return Err(problem),
@@ -329,9 +333,9 @@ impl Job<'_> {
             .write(self.shop, move |db, shop| {
                 let stored = db.transaction(db::LOCK_WAIT, |db| {
                     let now = db.now()?;
-                    if events::first_pending(db, &key)?.as_ref() != Some(&event.event_id)
-                        || !events::complete(db, &event.tenant_id, &event.event_id, is_kept.then_some(now + ttl))?
-                    {
+                    let is_next = events::first_pending(db, &key)?.as_ref() == Some(&event.event_id);
+                    let keep_until = is_kept.then_some(now + ttl);
+                    if !is_next || !events::complete(db, &event.tenant_id, &event.event_id, keep_until)? {
                         return Ok(None);
                     }
                     issues::replace(db, &event, &raised, &facts.current.summary, facts.now)?;
@@ -363,7 +367,8 @@ impl Job<'_> {
             .write(self.shop, move |db, shop| {
                 db.transaction(db::LOCK_WAIT, |db| {
                     let forget_at = db.now()? + ttl;
-                    match (events::complete(db, &event.tenant_id, &event.event_id, Some(forget_at))?, &error) {
+                    let is_completed = events::complete(db, &event.tenant_id, &event.event_id, Some(forget_at))?;
+                    match (is_completed, &error) {
                         (true, Some(error)) => {
                             issues::raise(db, &event, &Issue::new(IssueCode::EventUnreadable).detail(error))
                         }
@@ -409,12 +414,15 @@ fn wants_poll(facts: &Facts, stored: &[(Issue, State)]) -> bool {
         issues.iter().any(|(issue, state)| *state == State::Open && IssueCode::AWAITING_SHOP.contains(&issue.code))
     };
     let (waited, waits) = (awaits_shop(&facts.issues), awaits_shop(stored));
-    facts.shop.has_api && if facts.event.kind == EventKind::Fetched { waited && !waits } else { waits && !waited }
+    let was_fetched = facts.event.kind == EventKind::Fetched;
+    let is_useful = if was_fetched { waited && !waits } else { waits && !waited };
+    facts.shop.has_api && is_useful
 }
 
 fn is_notified(db: &mut Db, shop: &Shop) -> Result<bool, DbError> {
     let Some(destination) = Destination::shop(&shop.channel) else { return Ok(false) };
-    Ok(connection::find(db, &shop.tenant_id, destination)?.is_some_and(|connection| connection.kind != NO_ERP))
+    let connection = connection::find(db, &shop.tenant_id, destination)?;
+    Ok(connection.is_some_and(|connection| connection.kind != NO_ERP))
 }
 
 fn load_our_order(
@@ -434,9 +442,11 @@ fn load_our_order(
         .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
     // The later of the ERP's time and ours, so that a doubtful case raises an issue.
     let shipped_at = ledger.shipments.iter().zip(&shipment_rows).map(|(shipment, row)| {
-        shipment.shipped_at.filter(|at| *at <= now).map_or(row.created_at, |at| at.max(row.created_at))
+        let reported = shipment.shipped_at.filter(|at| *at <= now);
+        reported.map_or(row.created_at, |at| at.max(row.created_at))
     });
     let correction = CorrectAddress::SPEC.name;
+    let edits = [PutOrder::SPEC.name, AmendOrder::SPEC.name, correction];
     Ok(OurOrder {
         identity,
         has_refunded_unshipped: ledger.has_refunded_unshipped(&content),
@@ -455,7 +465,7 @@ fn load_our_order(
         fulfilment: row.fulfilment,
         created_at: row.created_at,
         shipped_at: shipped_at.min(),
-        corrected_at: shop::corrected_at(db, key, &row, &[PutOrder::SPEC.name, AmendOrder::SPEC.name, correction])?,
+        corrected_at: shop::corrected_at(db, key, &row, &edits)?,
         has_corrected_address: shop::has_executed(db, key, &row, correction)?,
         order_id: row.order_id,
     })

@@ -231,7 +231,11 @@ fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timesta
     let failing_since = lost.failing_since.or(Some(lease_end));
     let unknown_since = Some(now);
     on_db!(db, conn => diesel::update(outbox::table.find((tenant_id, &lost.message_id)))
-        .set((outbox::counted_attempts.eq(counted_attempts), outbox::failing_since.eq(failing_since), outbox::unknown_since.eq(unknown_since)))
+        .set((
+            outbox::counted_attempts.eq(counted_attempts),
+            outbox::failing_since.eq(failing_since),
+            outbox::unknown_since.eq(unknown_since),
+        ))
         .execute(conn))?;
     Ok(Candidate { counted_attempts, failing_since, unknown_since, ..lost })
 }

@@ -55,9 +55,11 @@ impl<'a> Plan<'a> {
         };
         let issue =
             |code| Issue::new(code).subject(subject).changes(&changes).erp_reference(ours.erp_reference.as_deref());
-        let would_undo_correction =
-            ours.corrected_at.is_some_and(|at| at > self.facts.received_at || baseline.is_none())
-                || (ours.has_corrected_address && restores_address(&ours.content, baseline.unwrap_or(wanted), wanted));
+        let correction_may_be_newer =
+            ours.corrected_at.is_some_and(|at| at > self.facts.received_at || baseline.is_none());
+        let restores_old_address =
+            ours.has_corrected_address && restores_address(&ours.content, baseline.unwrap_or(wanted), wanted);
+        let would_undo_correction = correction_may_be_newer || restores_old_address;
         let step = match ours.status {
             _ if conflict.is_some() || would_undo_correction => {
                 let issue = issue(IssueCode::ChangeConflict);

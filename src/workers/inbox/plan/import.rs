@@ -173,9 +173,10 @@ impl Plan<'_> {
         let has_passed = [IssueCode::OrderUnreadable, IssueCode::ImportRejected, IssueCode::UnknownStatus]
             .into_iter()
             .any(|code| self.has(code));
+        let mut dates = current.modified_at.into_iter().chain(payment.map(|paid| paid.paid_at));
         if !self.is_early(self.began_at()) {
             Some(false)
-        } else if current.modified_at.into_iter().chain(payment.map(|paid| paid.paid_at)).any(|at| self.is_early(at)) {
+        } else if dates.any(|at| self.is_early(at)) {
             Some(true)
         } else if has_passed || self.is_new_purchase() || payment.is_some_and(|paid| !paid.deferred) {
             Some(false)
