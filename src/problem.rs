@@ -26,7 +26,7 @@ pub enum Storage {
 /// One row of the catalogue.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// The code.
+    /// What clients branch on.
     pub code: Code,
     /// The stable name, sent in the `error` field.
     pub name: &'static str,

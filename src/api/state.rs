@@ -17,7 +17,7 @@ use crate::store::shop::Missed;
 /// The state that all handlers share.
 #[allow(missing_debug_implementations, reason = "the pools do not implement Debug")]
 pub struct AppState {
-    /// The settings.
+    /// The settings, read once at startup.
     pub config: Config,
     /// The database connections.
     pub pools: Pools,

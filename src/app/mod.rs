@@ -61,7 +61,7 @@ pub enum StartError {
     Bind {
         /// The setting that holds the address.
         setting: &'static str,
-        /// The address.
+        /// Where the service was to listen.
         address: SocketAddr,
         /// The operating system's error.
         error: io::Error,

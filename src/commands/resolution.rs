@@ -182,7 +182,7 @@ impl Target {
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = outbox)]
 pub struct Undelivered {
-    /// The message id.
+    /// The outbox message that the operator decides on.
     pub message_id: String,
     /// What it announces.
     pub kind: Kind,

@@ -8,7 +8,7 @@ pub enum ConfigError {
     /// A setting has an invalid value.
     #[error("{name} is '{value}': expected {expected}")]
     Invalid {
-        /// The variable.
+        /// The environment variable to correct.
         name: String,
         /// Its value, escaped and with passwords redacted.
         value: String,
@@ -18,7 +18,7 @@ pub enum ConfigError {
     /// A duration is shorter than another setting requires.
     #[error("{name} must be at least {minimum}")]
     TooShort {
-        /// The variable.
+        /// The environment variable to correct.
         name: &'static str,
         /// The minimum, in terms of the other setting.
         minimum: &'static str,
@@ -34,13 +34,13 @@ pub enum ConfigError {
     /// A value is not valid UTF-8.
     #[error("{name} is not valid UTF-8")]
     NotUnicode {
-        /// The variable.
+        /// The environment variable to correct.
         name: String,
     },
     /// A variable with the suffix `_FILE` cannot be used.
     #[error("{name} {problem}")]
     SecretFile {
-        /// The variable.
+        /// The environment variable to correct.
         name: String,
         /// What is wrong. Never quotes the value, which may be the secret itself by mistake.
         problem: String,

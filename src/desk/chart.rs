@@ -12,7 +12,6 @@ const WIDTH: i64 = 240;
 #[derive(Template)]
 #[template(path = "chart_spans.html")]
 pub struct Histogram {
-    /// The caption.
     pub title: &'static str,
     rows: Vec<Row>,
 }
@@ -61,7 +60,6 @@ pub struct Column {
     pub x: i64,
     /// The top edge.
     pub y: i64,
-    /// Its height.
     pub height: i64,
     /// The value that it stands for.
     pub count: i64,

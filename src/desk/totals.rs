@@ -8,7 +8,7 @@ use rust_decimal::Decimal;
 /// One sum.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Row {
-    /// What it is.
+    /// The text beside the amount.
     pub label: &'static str,
     /// The amount in the order's currency.
     pub amount: Decimal,

@@ -57,7 +57,7 @@ pub struct RequestContext {
     pub client_id: String,
     /// The command name, such as `orders.create`.
     pub command: &'static str,
-    /// The idempotency key.
+    /// Unique within the tenant, the client and the command.
     pub key: IdempotencyKey,
     /// Derived from the four fields above by [`claim::operation_id`].
     pub operation_id: String,

@@ -99,7 +99,7 @@ pub struct StoredResponse {
     pub content_type: String,
     /// `Location`, if a resource was created.
     pub location: Option<String>,
-    /// The body.
+    /// The body, which a replay returns byte for byte.
     pub body: String,
 }
 

@@ -87,11 +87,11 @@ impl State {
 /// The health of one connection.
 #[derive(Clone, Debug)]
 pub struct Health {
-    /// The connection.
+    /// Which of the tenant's connections this is about.
     pub id: ConnectionId,
     /// Its connector, such as `odoo`. Empty if it has none.
     pub kind: String,
-    /// Its state.
+    /// Derived from what the background work has recorded.
     pub state: State,
     /// Since when it has had that state, if known.
     pub since: Option<Timestamp>,

@@ -35,7 +35,7 @@ pub enum EraseError {
     /// The data is still needed for a delivery or an open issue.
     #[error("nothing was erased, because order {order_id} is still in progress: {why}")]
     Open {
-        /// The order id.
+        /// The order that could not be erased.
         order_id: String,
         /// What is still pending.
         why: String,

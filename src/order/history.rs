@@ -50,25 +50,25 @@ pub enum EventData {
     },
     /// A payment was recorded.
     Payment {
-        /// The payment id.
+        /// Our id, as in `/v1/payments/{id}`.
         payment_id: String,
         /// The client that reported it.
         client_id: String,
-        /// The payment.
+        /// The payment as the client reported it.
         payment: Payment,
     },
     /// A refund was recorded.
     Refund {
-        /// The refund id.
+        /// Our id, as in `/v1/refunds/{id}`.
         refund_id: String,
         /// The client that reported it.
         client_id: String,
-        /// The refund.
+        /// The refund as the client reported it.
         refund: Refund,
     },
     /// A shipment was recorded.
     Shipment {
-        /// The shipment id.
+        /// Our id, as in `/v1/shipments/{id}`.
         shipment_id: String,
         /// The client that reported it.
         client_id: String,
@@ -77,7 +77,7 @@ pub enum EventData {
     },
     /// An email to the customer was queued.
     Mail {
-        /// The message id.
+        /// The id of the message in the outbox.
         message_id: String,
         /// The client that requested it.
         client_id: String,

@@ -29,7 +29,7 @@ text_enum! {
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = attempts)]
 pub struct Attempt {
-    /// The message.
+    /// The outbox message that was to be delivered.
     pub message_id: String,
     /// Counts from 1.
     pub number: i32,

@@ -23,7 +23,7 @@ use crate::telemetry::trace::traceparent;
 /// The command that causes a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Cause<'a> {
-    /// The tenant.
+    /// The tenant whose queue gets the message.
     pub tenant_id: &'a str,
     /// The operation that the message completes. It has at most one message of each kind.
     pub operation_id: &'a str,
@@ -344,7 +344,7 @@ pub fn oldest_pending(
 /// The pending messages of one queue.
 #[derive(Debug, Queryable)]
 pub struct Backlog {
-    /// The tenant.
+    /// The tenant that owns the queue.
     pub tenant_id: String,
     /// The destination, as text because a newer version may know more of them.
     pub destination: String,

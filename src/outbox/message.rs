@@ -123,7 +123,7 @@ impl Kind {
 /// The messages of one tenant to one destination. Queues are served independently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
-    /// The tenant.
+    /// The tenant whose connection delivers the messages.
     pub tenant_id: String,
     /// Where the messages go.
     pub destination: Destination,
@@ -139,7 +139,7 @@ impl fmt::Display for Queue {
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct Leased {
-    /// The tenant.
+    /// The tenant whose connection delivers the message.
     pub tenant_id: String,
     /// The message id, which is the same in every attempt.
     pub message_id: String,

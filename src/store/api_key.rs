@@ -241,9 +241,9 @@ fn missing_scope(scope: &str) -> Problem {
 pub struct KeyInfo {
     /// The id to pass to [`revoke`].
     pub key_id: String,
-    /// The tenant.
+    /// The tenant whose data the key gives access to.
     pub tenant_id: String,
-    /// The client.
+    /// The application that the key authenticates.
     pub client_id: String,
     /// The scopes, separated by commas.
     pub scopes: String,

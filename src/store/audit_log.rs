@@ -9,7 +9,7 @@ use crate::on_db;
 /// An operator's decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
-    /// The tenant.
+    /// The tenant whose audit log gets the entry.
     pub tenant_id: &'a str,
     /// The decision's operation id, or another unique id.
     pub decision_id: &'a str,
@@ -21,11 +21,11 @@ pub struct Entry<'a> {
     pub decision: &'static str,
     /// The ERP's number for an order that was found there, or the target of a mapping.
     pub erp_reference: Option<&'a str>,
-    /// Why.
+    /// The reason that the operator gave.
     pub reason: Option<&'a str>,
     /// The W3C trace of the decision.
     pub trace_id: &'a str,
-    /// When.
+    /// When the operator decided.
     pub now: db::Timestamp,
 }
 
@@ -61,7 +61,7 @@ pub struct Decision {
     pub erp_reference: Option<String>,
     /// The reason, if one was given.
     pub reason: Option<String>,
-    /// When.
+    /// When the operator decided.
     #[diesel(column_name = created_at)]
     pub at: db::Timestamp,
 }

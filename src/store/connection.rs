@@ -27,7 +27,7 @@ const CONNECTION_LOG: &str = "order_service::connection";
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = connections)]
 pub struct Connection {
-    /// The tenant.
+    /// The owner. A tenant has at most one connection to each destination.
     pub tenant_id: String,
     /// Where its messages go.
     pub destination: Destination,

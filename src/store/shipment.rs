@@ -29,9 +29,9 @@ pub fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
 /// What has become of an order's goods so far.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    /// Its shipments.
+    /// What has left the warehouse.
     pub shipments: Vec<Shipment>,
-    /// Its refunds.
+    /// The refunds, whose quantities need not ship any more.
     pub refunds: Vec<Refund>,
 }
 

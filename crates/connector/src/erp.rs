@@ -247,7 +247,7 @@ const MANY_LINES: usize = 100;
 pub struct Outgoing {
     /// The message id, the same in every attempt.
     pub message_id: String,
-    /// The message type.
+    /// Decides which parts of `content` a gateway needs.
     pub message_type: MessageType,
     /// The order's permanent reference in the ERP.
     pub reference: String,

@@ -77,7 +77,7 @@ pub enum Failure {
         missing: Source,
         /// [`FailureKind::Rejected`] or [`FailureKind::Conflict`].
         kind: FailureKind,
-        /// The explanation.
+        /// What was searched for in the ERP, for operators.
         detail: String,
     },
     /// A setting or a permission is wrong, on either side.

@@ -23,7 +23,7 @@ const MAX_VIOLATIONS: usize = 20;
 /// A query parameter, for both validation and the OpenAPI spec.
 #[derive(Debug)]
 pub struct Parameter {
-    /// The name.
+    /// As it appears in the query string.
     pub name: &'static str,
     /// The description in the spec.
     pub doc: &'static str,

@@ -13,9 +13,7 @@ use crate::workers::relay::ToShop;
 
 /// An outbox message that needs attention.
 pub struct DeadLetterView {
-    /// The issue.
     pub dead_letter: DeadLetter,
-    /// Its order.
     pub order: Entry,
     /// The order's pages elsewhere.
     pub links: Links,

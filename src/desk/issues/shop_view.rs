@@ -11,7 +11,6 @@ use crate::issues::{Issue, IssueCode, ShopIssues};
 
 /// The open issues of one order of a shop, or one issue of the shop itself.
 pub struct ShopIssuesView {
-    /// The issues.
     pub open: ShopIssues,
     /// The order number, or empty if there is no order.
     pub number: String,

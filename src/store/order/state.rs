@@ -15,7 +15,7 @@ text_enum! {
         Rejected = "rejected",
         /// A cancellation is on its way to the ERP.
         Cancelling = "cancelling",
-        /// Cancelled.
+        /// Not to be delivered, unless it is reopened.
         Cancelled = "cancelled",
     }
 }
@@ -23,9 +23,9 @@ text_enum! {
 text_enum! {
     /// How much of an order has left the warehouse.
     pub enum Fulfilment {
-        /// Nothing.
+        /// Nothing has shipped.
         Open = "open",
-        /// A part.
+        /// Some goods have shipped, and more will.
         Partly = "partly",
         /// Nothing is left to ship.
         Shipped = "shipped",

@@ -12,7 +12,7 @@ use crate::on_db;
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = syncs)]
 pub struct StockSync {
-    /// The tenant.
+    /// The tenant that owns the shop and the ERP.
     pub tenant_id: String,
     /// The shop's channel. If it is empty, rounds only read the ERP, for clients of the API.
     pub channel: String,

@@ -24,7 +24,7 @@ const NEVER: NaiveDateTime = NaiveDateTime::new(
 pub struct Line {
     /// The stock keeping unit.
     pub sku: String,
-    /// The quantity.
+    /// How much of the SKU is reserved.
     pub qty: Quantity,
 }
 
@@ -273,7 +273,7 @@ fn free_lines(db: &mut Db, tenant_id: &str, reservation_ids: &[String]) -> Resul
 /// A stored reservation.
 #[derive(Clone, Debug)]
 pub struct Reservation {
-    /// Its id.
+    /// Our id, as in `/v1/reservations/{id}`.
     pub reservation_id: String,
     /// The operation that created it.
     pub operation_id: String,

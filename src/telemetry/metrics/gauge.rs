@@ -23,7 +23,7 @@ pub struct Gauge {
 /// A value of a gauge.
 #[derive(Clone, Debug)]
 pub struct Sample {
-    /// The gauge.
+    /// The metric that gets the value.
     pub gauge: &'static Gauge,
     /// The values of its labels.
     pub labels: Vec<String>,

@@ -75,7 +75,7 @@ pub struct ShopFacts {
 /// What a plan needs to know of the event.
 #[derive(Clone, Debug, Default)]
 pub struct EventFacts {
-    /// The event's id.
+    /// The subject of issues that each event raises anew.
     pub id: String,
     /// The shop's id of the order.
     pub external_order_id: String,
@@ -109,13 +109,13 @@ pub enum EventKind {
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct OurOrder {
-    /// Its id.
+    /// Our id of the order, not the shop's.
     pub order_id: String,
     /// The `Snapshot::identity` of the shop's order that it was imported from.
     pub identity: Option<String>,
-    /// Its content.
+    /// The stored order with all its lines.
     pub content: Order,
-    /// Its status.
+    /// How far its export or cancellation has come.
     pub status: Status,
     /// Whether the ERP rejected it, and no operator has decided yet.
     pub awaits_decision: bool,
@@ -176,7 +176,7 @@ pub struct Results {
 pub struct Rejection {
     /// The error code; `None` if the command succeeded, but its effect is gone.
     pub code: Option<Code>,
-    /// The message.
+    /// The explanation that an issue shows to the operator.
     pub detail: String,
 }
 
@@ -245,7 +245,7 @@ pub fn plan(facts: &Facts) -> Vec<Action> {
     plan.check_event();
     let current = &facts.current;
     if current.status.is_empty() && !current.deleted {
-        // The snapshot has expired, so nothing can be decided.
+        // Keep the order's issues: its snapshot has expired, so nothing can be decided.
         plan.keep_order_issues();
         return plan.actions;
     }

@@ -34,7 +34,7 @@ pub struct Facts {
     pub now: Timestamp,
     /// How long a problem must last before it is announced.
     pub delay: Duration,
-    /// Its connections.
+    /// The health of each of the tenant's connections.
     pub connections: Vec<Health>,
     /// The number of its issues.
     pub issue_count: i64,
@@ -47,7 +47,7 @@ pub struct Facts {
 pub struct Notification {
     /// One line.
     pub subject: String,
-    /// The text.
+    /// Plain text, sent with a blank line between paragraphs.
     pub paragraphs: Vec<String>,
 }
 

@@ -22,7 +22,7 @@ text_enum! {
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = recipients)]
 pub struct Recipient {
-    /// The tenant.
+    /// The tenant whose outages and issues are reported.
     pub tenant_id: String,
     /// An email address, or the name of the variable that holds a webhook's URL.
     pub address: String,

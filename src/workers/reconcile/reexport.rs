@@ -75,7 +75,7 @@ pub fn export_states(
 pub struct ReexportRequest<'a> {
     /// The client id.
     pub who: &'a str,
-    /// The reason.
+    /// Why the order is exported again.
     pub reason: &'a str,
     /// The W3C trace id of the request.
     pub trace_id: &'a str,

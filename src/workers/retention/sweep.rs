@@ -40,9 +40,9 @@ impl Step {
 /// The result of one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// The tenant.
+    /// A batch touches the rows of only this tenant.
     pub tenant_id: String,
-    /// The step.
+    /// Which kind of expired data the batch removes.
     pub step: Step,
     /// How many keys, response bodies or webhook events were deleted; at most the batch size.
     pub rows: usize,
@@ -199,7 +199,7 @@ fn rows(limit: usize) -> i64 {
 /// What a sweep would delete for one tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Due {
-    /// The tenant.
+    /// The tenant that has expired data.
     pub tenant_id: String,
     /// Idempotency keys.
     pub keys: i64,

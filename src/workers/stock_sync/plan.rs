@@ -25,9 +25,9 @@ pub struct Facts {
 /// A product whose quantity in the shop is not the right one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The product.
+    /// The shop's id of the product or variation.
     pub id: ProductId,
-    /// Its SKU.
+    /// What matches the product with the ERP's.
     pub sku: String,
     /// Its quantity when the round began.
     pub from: Decimal,

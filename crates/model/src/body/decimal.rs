@@ -20,7 +20,7 @@ pub enum Sign {
     Positive,
     /// Zero or greater.
     NotNegative,
-    /// Any.
+    /// Negative, zero or positive.
     Any,
 }
 

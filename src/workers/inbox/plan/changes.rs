@@ -29,7 +29,8 @@ impl<'a> Plan<'a> {
         let baseline = self.baseline(ours);
         let by_shop = baseline.map(|baseline| self.differences(ours, baseline, wanted));
         let shop_has_changed = by_shop.as_ref().is_none_or(|changes| !changes.is_empty());
-        // Do not merge while an issue is open: that would hide the shop's unapplied changes.
+        // Do not merge our corrected addresses into the shop's order while an issue is open: that
+        // would hide the shop's unapplied changes.
         let has_issue = CHANGE_ISSUES.iter().any(|code| self.find(*code, State::Open).is_some());
         let merged = baseline
             .filter(|_| ours.has_corrected_address && !has_issue)
@@ -82,10 +83,10 @@ impl<'a> Plan<'a> {
     fn differences(&self, ours: &OurOrder, old: &Order, new: &Order) -> Vec<Difference> {
         let mut differences = diff::between(old, new);
         differences.retain(|difference| match difference.field {
-            // The sale's line has its product, whatever that is called now.
+            // Ignore a renamed SKU after the export: the sale's line already has its product.
             Field::Sku => ours.status != Status::Confirmed,
-            // A payment ends the hold by itself, but a switch to cash on delivery does not. Nor does
-            // a payment that is lower by a refund which we have not stored.
+            // Amend the hold only if no payment will end it: after a switch to cash on delivery, or
+            // if the payment was lower by a refund that we have not stored.
             Field::Hold => ours.held && (self.facts.current.payment.is_none() || !ours.paid.is_zero()),
             _ => true,
         });

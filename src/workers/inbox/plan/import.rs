@@ -43,7 +43,7 @@ impl Plan<'_> {
         if event.kind == EventKind::Confirmed && !is_called_off(current) {
             return self.create();
         }
-        // An operator who closed such an issue may have entered the order in the ERP by hand.
+        // Keep closed import issues: the operator may have entered the order in the ERP by hand.
         self.keep_where(|issue, state| state == State::Closed && IMPORT_ISSUES.contains(&issue.code));
         let state = |snapshot: &Snapshot| (snapshot.modified_at, snapshot.stage, snapshot.deleted);
         if self.was_handled_by_operator() && previous.as_ref().map(state) == Some(state(current)) {
@@ -72,7 +72,7 @@ impl Plan<'_> {
             let status = &current.status;
             return self.raise(Issue::new(IssueCode::ImportUnconfirmed).subject(status).value(status));
         }
-        // After an outage, an order that is already called off need not reach the ERP.
+        // Do not import an order that a queued event calls off, as after an outage.
         if queued.as_ref().is_none_or(|queued| !is_called_off(queued)) || self.is_early(self.began_at()) {
             self.create();
         }
@@ -118,7 +118,7 @@ impl Plan<'_> {
         if self.has(IssueCode::MissingAfterRestore) {
             self.keep(&[IssueCode::MissingAfterRestore]);
         } else if restored_at.is_some_and(|at| self.began_at() < at) && is_before_first_day != Some(true) {
-            // It may have been exported after the backup was made.
+            // Ask an operator: the order may have been exported after the backup was made.
             self.raise(Issue::new(IssueCode::MissingAfterRestore));
         } else if current.deleted && self.has(IssueCode::DeletedBeforeImport) {
             self.keep(&[IssueCode::DeletedBeforeImport]);
@@ -192,7 +192,7 @@ impl Plan<'_> {
         }
         let unknown = Issue::new(IssueCode::PurchaseDateUnknown);
         match &self.facts.results.purchase_date {
-            // Without an API, a purchase of today is recognised by its own webhook topic.
+            // Skip the order if there is no API: a new purchase has its own webhook topic.
             None if !self.facts.shop.has_api => {}
             None => self.actions.push(Action::FetchPurchaseDate),
             Some(Ok(Some(purchased_at))) => return !self.is_early(*purchased_at),

@@ -42,8 +42,7 @@ impl Plan<'_> {
     fn update_active(&mut self, ours: &OurOrder, refunds: &Refunds) {
         let Facts { current, previous, queued, .. } = self.facts;
         let is_taken_back = queued.as_ref().is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
-        // Shops tidy up old orders. If goods have left, an operator has long dealt with such an
-        // order.
+        // Do not cancel a shipped order that the shop has deleted: shops delete old orders.
         let is_old_news = current.deleted && previous.is_none() && ours.fulfilment != Fulfilment::Open;
         let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
         let is_refunded = !is_old_news && self.is_refunded_before_delivery(ours, refunds);
