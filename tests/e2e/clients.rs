@@ -110,11 +110,11 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
     assert_eq!(client.send("", "0.9"), (key.clone(), became));
     assert_eq!((client.send("", PATIENT), orders().len()), ((key, link(1)), 2));
 
-    // A purchase under a second key is the order that there is; what the rules refuse is done, and
+    // A purchase under a second key is the order that there is; what the rules reject is done, and
     // sent no more.
     assert_eq!([client.send(NAMED, PATIENT).1, client.send(NAMED, PATIENT).1], [link(2), link(2)]);
-    let refused = client.send(r#"{"customerId":"cus_1"}"#, PATIENT).1;
-    assert!(refused.starts_with("rejected: InvalidRequest: "), "{refused}");
+    let rejected = client.send(r#"{"customerId":"cus_1"}"#, PATIENT).1;
+    assert!(rejected.starts_with("rejected: InvalidRequest: "), "{rejected}");
     assert_eq!((client.run("", PATIENT), orders().len()), (Vec::new(), 3));
 
     // A key that is not valid costs no order: it waits for a valid one.

@@ -29,8 +29,8 @@ on_both_databases! {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Status(422), Step::AcceptThenCut]);
-        let (refused, of_refused) = create(&shop, "refused").await;
-        let payment = json!({"orderId": refused, "amount": "5", "currency": "EUR", "method": "card"});
+        let (rejected, of_rejected) = create(&shop, "refused").await;
+        let payment = json!({"orderId": rejected, "amount": "5", "currency": "EUR", "method": "card"});
         let payment = shop.post("/v1/payments", "p", &payment).await.expect(201).json();
         relay.drain(&world).await;
         let numbered = with(&json!({"externalOrderNumber": "2026-17"}));
@@ -40,22 +40,22 @@ on_both_databases! {
         relay.drain(&world).await;
 
         let mut found = list(&shop).await;
-        let doubt = found.remove(0);
-        assert!(doubt["unknownSince"].is_string(), "a retry may make a second one: {doubt}");
-        assert_eq!((&doubt["reason"], &doubt["orderId"]), (&json!("unresolved"), &unknown["orderId"]));
-        assert_eq!(doubt["operationId"], unknown["operationId"]);
-        assert_eq!((&doubt["reference"], &doubt["externalOrderNumber"]), (&unknown["orderId"], &json!("2026-17")));
-        assert_eq!((&doubt["kind"], &doubt["lastOutcome"]), (&json!("order.created"), &json!("unknown")));
-        let refusal = json!({
-            "reason": "refused", "code": "order_rejected", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
-            "operationId": of_refused, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP returned 422: the ERP's own words", "unknownSince": null,
+        let unresolved = found.remove(0);
+        assert!(unresolved["unknownSince"].is_string(), "a retry may make a second one: {unresolved}");
+        assert_eq!((&unresolved["reason"], &unresolved["orderId"]), (&json!("unresolved"), &unknown["orderId"]));
+        assert_eq!(unresolved["operationId"], unknown["operationId"]);
+        assert_eq!((&unresolved["reference"], &unresolved["externalOrderNumber"]), (&unknown["orderId"], &json!("2026-17")));
+        assert_eq!((&unresolved["kind"], &unresolved["lastOutcome"]), (&json!("order.created"), &json!("unknown")));
+        let rejection = json!({
+            "reason": "refused", "code": "order_rejected", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
+            "operationId": of_rejected, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP returned 422: the ERP's own words", "unknownSince": null,
         });
         let held_back = json!({
-            "reason": "unresolved", "code": "order_not_exported", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
+            "reason": "unresolved", "code": "order_not_exported", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
             "operationId": payment["operationId"], "kind": "payment.received", "lastOutcome": null, "detail": "it was not sent, because the ERP does not have its order", "unknownSince": null,
         });
         // Both wait since the same moment.
-        assert!(found == [refusal.clone(), held_back.clone()] || found == [held_back, refusal], "{found:#?}");
+        assert!(found == [rejection.clone(), held_back.clone()] || found == [held_back, rejection], "{found:#?}");
     }
 
     async fn list_is_paged_and_requires_its_scope(world: World) {

@@ -207,8 +207,8 @@ impl Browser {
 
     /// Moves the reader to another place on earth, such as `Pacific/Auckland`.
     pub async fn is_in(&self, zone: &str) {
-        let wish = json!({ "timezoneId": zone });
-        self.driver.cdp().send_raw("Emulation.setTimezoneOverride", wish).await.expect("Chromium knows this");
+        let parameters = json!({ "timezoneId": zone });
+        self.driver.cdp().send_raw("Emulation.setTimezoneOverride", parameters).await.expect("Chromium knows this");
     }
 
     /// Sets the width of the viewport, which may be less than a window can have.
@@ -219,7 +219,7 @@ impl Browser {
 
     /// The colours that the reader's system prefers: `light` or `dark`.
     pub async fn prefers(&self, scheme: &str) {
-        let wish = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
-        self.driver.cdp().send_raw("Emulation.setEmulatedMedia", wish).await.expect("Chromium knows this");
+        let parameters = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
+        self.driver.cdp().send_raw("Emulation.setEmulatedMedia", parameters).await.expect("Chromium knows this");
     }
 }

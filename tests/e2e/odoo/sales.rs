@@ -41,7 +41,7 @@ async fn gateway_passes_the_conformance_suite() {
     assert_eq!(odoo.database.count("sale_order WHERE origin LIKE 'mapped/%'"), 1);
 }
 
-/// Name, total and the other members of each order.
+/// Name, total and the other fields of each order.
 fn table() -> Vec<(&'static str, &'static str, Value)> {
     let line = |qty: &str, price: &str, rate: u32| json!({"sku": "MUG-01", "qty": qty, "unitPrice": price, "taxes": [{"rate": rate}]});
     let gross = |items: &[Value]| json!({"items": items, "pricesIncludeTax": true});

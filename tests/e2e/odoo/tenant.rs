@@ -14,8 +14,8 @@ use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, poll_erps, relay_config, remote, set, submit};
 use support::world::{TENANT, World};
 
-/// Odoo takes its time on a busy machine. No test lets a request run on, so a doubt need not
-/// settle.
+/// Odoo takes its time on a busy machine. No test lets a request run on, so an unknown outcome need
+/// not settle.
 const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];
 
 /// Everything that a test moves.

@@ -65,7 +65,7 @@ async fn concurrent_requests_create_one_sale() {
     let taken = join_all((0..CONCURRENT_REQUESTS).map(|_| gateway.send(&order))).await;
     let first = taken.iter().filter(|taken| matches!(taken, Ok(Receipt { before: false, .. }))).count();
     assert_eq!((tryton.count("sale_sale"), first), (1, 1), "{taken:?}");
-    // A database that was busy too long leaves a doubt, and never a "no".
+    // A database that was busy too long leaves an unknown outcome, and never a "no".
     let honest =
         |taken: &Result<Receipt, Failure>| matches!(taken, Ok(_) | Err(Failure::Unknown(_) | Failure::NotDelivered(_)));
     assert!(taken.iter().all(honest), "{taken:?}");

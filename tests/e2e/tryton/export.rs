@@ -47,15 +47,15 @@ const ADDRESSES: &str = "SELECT role, party_name, attn, street_unstructured AS s
      JOIN party_address AS address ON address.id = used.id \
      JOIN country_country AS country ON country.id = address.country ORDER BY role";
 
-async fn is_refused(world: &World, tryton: &Tryton, relay: &ManualRelay, order: &Value) -> String {
+async fn is_rejected(world: &World, tryton: &Tryton, relay: &ManualRelay, order: &Value) -> String {
     let shop = shop(world, tryton, Target::Confirmed);
     let (order_id, operation_id) = create(&shop, order).await;
     relay.drain(world).await;
-    let refused = operation(&shop, &operation_id).await;
-    assert_eq!((&refused["status"], &refused["error"]), (&json!("failed"), &json!("RefusedByErp")));
-    assert_eq!(outcomes(&refused), ["refused"]);
+    let rejected = operation(&shop, &operation_id).await;
+    assert_eq!((&rejected["status"], &rejected["error"]), (&json!("failed"), &json!("RefusedByErp")));
+    assert_eq!(outcomes(&rejected), ["refused"]);
     assert_eq!(support::relay::order(&shop, &order_id).await["status"], "rejected");
-    refused["erp"]["attempts"][0]["detail"].as_str().expect("an attempt says why").to_owned()
+    rejected["erp"]["attempts"][0]["detail"].as_str().expect("an attempt says why").to_owned()
 }
 
 on_both_databases! {
@@ -105,7 +105,7 @@ on_both_databases! {
         let mut unknown = order("1");
         unknown["items"][0]["sku"] = json!("NO-SUCH");
         let parties = tryton.count("party_party");
-        let said = is_refused(&world, &tryton, &relay, &unknown).await;
+        let said = is_rejected(&world, &tryton, &relay, &unknown).await;
         assert!(said.contains("item 1") && said.contains("unknown SKU NO-SUCH"), "{said}");
         assert_eq!((tryton.count("sale_sale"), tryton.count("party_party")), (0, parties));
     }
@@ -114,9 +114,9 @@ on_both_databases! {
     async fn erp_rejection_is_reported(world: World) {
         let tryton = Tryton::start();
         let relay = relay(&world, &tryton, &[]);
-        // A product that is not sold any more: found by its code, and refused in a sale.
+        // A product that is not sold any more: found by its code, and rejected in a sale.
         tryton.execute("UPDATE product_template SET salable = 0");
-        let said = is_refused(&world, &tryton, &relay, &order("1")).await;
+        let said = is_rejected(&world, &tryton, &relay, &order("1")).await;
         assert!(said.contains("TEE-BLK-M") || said.contains("T-shirt black M"), "{said}");
         assert_eq!(tryton.count("sale_sale"), 0);
     }

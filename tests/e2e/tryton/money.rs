@@ -15,7 +15,7 @@ use support::world::{World, on_both_databases, on_postgres};
 /// More time than a busy machine needs for 200 lines.
 const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];
 
-/// Name, total and the other members of each order.
+/// Name, total and the other fields of each order.
 fn table() -> Vec<(&'static str, &'static str, Value)> {
     let line = |qty: &str, price: &str, rate: u32| json!({"sku": "MUG-01", "qty": qty, "unitPrice": price, "taxes": [{"rate": rate}]});
     let (net, gross) = (
@@ -90,8 +90,8 @@ on_both_databases! {
         for reference in ["held", "captured"] {
             pay(&order_id, "card", reference).await;
         }
-        let doubted = world.count("attempts WHERE detail LIKE '%predates the database restore%'");
-        assert_eq!((tryton.count("account_payment"), doubted), (3, 1), "it may be the first under another name");
+        let uncertain = world.count("attempts WHERE detail LIKE '%predates the database restore%'");
+        assert_eq!((tryton.count("account_payment"), uncertain), (3, 1), "it may be the first under another name");
 
         let (order_id, _) = create(&shop, &order("4")).await;
         proxy.hold("/succeed");

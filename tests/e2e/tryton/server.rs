@@ -95,12 +95,12 @@ impl Tryton {
         self.key["web_shop"].as_u64().and_then(|id| id.try_into().ok()).expect("the id is a number")
     }
 
-    /// The rows of a query on its database, each an object with the columns as its members.
+    /// The rows of a query on its database, each an object with the columns as its fields.
     pub fn rows(&self, query: &str) -> Vec<Value> {
         sqlite_rows(&mut self.open(), query).unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// A request of a member of the staff, such as `POST sale.sale/1/cancel`. It must succeed;
+    /// A request of a field of the staff, such as `POST sale.sale/1/cancel`. It must succeed;
     /// warnings are accepted.
     pub fn staff(&self, request: &str, body: &Value) -> Value {
         let (method, path) = request.split_once(' ').expect("a method and a path");

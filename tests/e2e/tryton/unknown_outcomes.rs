@@ -131,7 +131,7 @@ on_both_databases! {
         assert_eq!((&unknown["status"], outcomes(&unknown)), (&json!("processing"), vec!["unknown".to_owned(); 2]));
         assert_eq!((tryton.count("sale_sale"), proxy.posts(SALE)), (0, 2), "nothing is committed, and both were sent");
         drop(lock);
-        // One of them commits, and the other is refused.
+        // One of them commits, and the other is rejected.
         proxy.until_idle().await;
         assert_eq!(tryton.references(), ["web/1"]);
         is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;

@@ -68,8 +68,8 @@ on_both_databases! {
         assert_ne!(old.api_key(), new.api_key());
         let first = old.post("/v1/orders", "one", &smallest()).await.expect(201);
         revoke(world.database(), &old);
-        let refused = old.post("/v1/orders", "one", &smallest()).await.expect(401);
-        assert_eq!(refused.error(), "Unauthenticated");
+        let rejected = old.post("/v1/orders", "one", &smallest()).await.expect(401);
+        assert_eq!(rejected.error(), "Unauthenticated");
         let replay = new.post("/v1/orders", "one", &smallest()).await.expect(201);
         assert_eq!((replay.header("idempotent-replayed"), &replay.body), (Some("true"), &first.body));
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
@@ -90,9 +90,9 @@ on_both_databases! {
         let shop = world.shop();
         let first = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         grant(&world, "orders:read").await;
-        let refused = shop.post("/v1/orders", "one", &smallest()).await.expect(403);
-        assert_eq!(refused.error(), "Forbidden");
-        assert!(!refused.text().contains("ord_") && !refused.text().contains("op_"), "{}", refused.text());
+        let rejected = shop.post("/v1/orders", "one", &smallest()).await.expect(403);
+        assert_eq!(rejected.error(), "Forbidden");
+        assert!(!rejected.text().contains("ord_") && !rejected.text().contains("op_"), "{}", rejected.text());
         grant(&world, "orders:read,orders:write").await;
         let replay = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         assert_eq!((replay.header("idempotent-replayed"), &replay.body), (Some("true"), &first.body));
@@ -129,8 +129,8 @@ on_both_databases! {
         let anonymous = world.anonymous();
         for value in ["", "Bearer", "Bearer ", &secret, &format!("Basic {secret}"), &format!("Bearer {secret}x")] {
             let request = anonymous.request(reqwest::Method::GET, "/v1/orders").header("Authorization", value);
-            let refused = support::http::send(request).await.expect(401);
-            assert_eq!(refused.error(), "Unauthenticated", "{value}");
+            let rejected = support::http::send(request).await.expect(401);
+            assert_eq!(rejected.error(), "Unauthenticated", "{value}");
         }
         let twice = shop.request(reqwest::Method::GET, "/v1/orders").header("Authorization", format!("Bearer {secret}"));
         support::http::send(twice).await.expect(401);

@@ -128,11 +128,11 @@ on_both_databases! {
     async fn a_body_is_at_most_one_mebibyte(world: World) {
         let shop = world.shop();
         let command = |key: &str| Head::command(&shop, "/v1/orders").line(format!("Idempotency-Key: {key}"));
-        // Declared: refused before a byte of it is sent.
+        // Declared: rejected before a byte of it is sent.
         let declared = command("declared").line(format!("Content-Length: {TOO_MANY}")).bytes();
         is_problem(&exchange(&world, &declared), 413, "PayloadTooLarge", "declared");
         leaves_the_key_free(&world, &shop, "declared").await;
-        // Undeclared: refused with the first byte too many, though the body never ends.
+        // Undeclared: rejected with the first byte too many, though the body never ends.
         let mut endless = command("chunked").line("Transfer-Encoding: chunked").bytes();
         endless.extend(format!("{TOO_MANY:x}\r\n").into_bytes());
         endless.extend(vec![b' '; TOO_MANY]);

@@ -63,10 +63,10 @@ pub fn operation_of<'a>(document: &'a Value, command: &Spec) -> &'a Value {
 pub fn closed(document: &Value) -> Value {
     fn close(value: &mut Value) {
         match value {
-            Value::Object(members) => {
-                members.values_mut().for_each(close);
-                if members.contains_key("properties") && !members.contains_key("additionalProperties") {
-                    members.insert("additionalProperties".to_owned(), Value::Bool(false));
+            Value::Object(fields) => {
+                fields.values_mut().for_each(close);
+                if fields.contains_key("properties") && !fields.contains_key("additionalProperties") {
+                    fields.insert("additionalProperties".to_owned(), Value::Bool(false));
                 }
             }
             Value::Array(elements) => elements.iter_mut().for_each(close),

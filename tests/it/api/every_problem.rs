@@ -3,9 +3,9 @@
 
 mod declared;
 mod ledger;
-mod means;
 mod paths;
 mod recipes;
+mod triggers;
 
 use std::collections::BTreeSet;
 
@@ -18,13 +18,13 @@ use crate::commands::every_command::{Names, client, is_replay_of, request, take_
 use crate::workers::retention::{SPENT, age_where};
 use declared::Operation;
 use ledger::Ledger;
-use means::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};
-use recipes::{READS, REFUSALS, get};
+use recipes::{READS, REJECTIONS, get};
 use support::database::Dialect;
 use support::http::{Caller, Response, send};
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::caches_expire;
 use support::world::{CLIENT, World, on_both_databases};
+use triggers::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};
 
 /// A single connection, which one blocked request exhausts, and limits that a test can reach.
 const NARROW: &[(&str, &str)] = &[
@@ -98,7 +98,7 @@ impl Walk {
             (recipe.before, get(recipe.path), recipe.needs)
         };
         let names = take_steps(&operation.name, before, &self.client, self.world.database()).await;
-        let powerless = means::powerless(&self.world, &operation, CLIENT);
+        let powerless = triggers::powerless(&self.world, &operation, CLIENT);
         Working { operation, call, names, needs, powerless }
     }
 
@@ -180,21 +180,21 @@ impl Walk {
     async fn provoke_rejections(&mut self, all: &[Working]) {
         for working in all.iter().filter(|working| working.is_command()) {
             let call = with_bad_body(&working.call);
-            self.refuse(&working.operation, Code::InvalidRequest, &call, &working.names).await;
+            self.reject(&working.operation, Code::InvalidRequest, &call, &working.names).await;
         }
-        for refusal in REFUSALS {
-            let (name, code) = (refusal.operation, refusal.code);
+        for rejection in REJECTIONS {
+            let (name, code) = (rejection.operation, rejection.code);
             let working = all.iter().find(|working| working.operation.name == name);
-            let Working { operation, .. } = working.unwrap_or_else(|| panic!("{name} is refused, and no operation"));
+            let Working { operation, .. } = working.unwrap_or_else(|| panic!("{name} is rejected, and no operation"));
             assert!(operation.declares(code), "there is a recipe for {name} {code:?}, which is not declared");
             let purpose = format!("{name}-{code:?}");
-            let names = take_steps(&purpose, refusal.before, &self.client, self.world.database()).await;
-            self.refuse(operation, code, &refusal.call, &names).await;
+            let names = take_steps(&purpose, rejection.before, &self.client, self.world.database()).await;
+            self.reject(operation, code, &rejection.call, &names).await;
         }
     }
 
     /// A rejected command stores only its response. A rejected read stores nothing.
-    async fn refuse(&mut self, operation: &Operation, code: Code, call: &Call, names: &Names) {
+    async fn reject(&mut self, operation: &Operation, code: Code, call: &Call, names: &Names) {
         let place = format!("{} {code:?}", operation.name);
         let before = self.world.database().everything();
         let is_recorded = operation.command.is_some() && code.entry().storage == Storage::Stored;
@@ -269,7 +269,7 @@ impl Walk {
         let limited: Vec<(&Working, Caller)> = (1..)
             .zip(limited)
             .map(|(number, working)| {
-                (working, means::powerless(&self.world, &working.operation, &format!("walker-{number}")))
+                (working, triggers::powerless(&self.world, &working.operation, &format!("walker-{number}")))
             })
             .collect();
         let before = self.world.database().everything();

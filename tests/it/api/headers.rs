@@ -112,8 +112,8 @@ on_both_databases! {
             assert!(asked.split(',').all(|name| allowed.contains(name.trim())), "{asked}: {allowed}");
         }
         let command = world.shop().command(Method::POST, "/v1/orders", "k1", &smallest()).header(origin.0, origin.1);
-        let refused = world.anonymous().request(Method::POST, "/v1/orders").header(origin.0, origin.1);
-        for answer in [send(command).await.expect(201), send(refused).await.expect(401)] {
+        let rejected = world.anonymous().request(Method::POST, "/v1/orders").header(origin.0, origin.1);
+        for answer in [send(command).await.expect(201), send(rejected).await.expect(401)] {
             assert_eq!(answer.header("access-control-allow-origin"), Some("*"));
             let exposed = answer.header("access-control-expose-headers").expect("it says which").to_ascii_lowercase();
             for name in

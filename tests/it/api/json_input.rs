@@ -16,7 +16,7 @@ fn malformed(bytes: &[u8]) -> Malformed {
 }
 
 fn value(text: &str) -> Json {
-    parse(text.as_bytes()).unwrap_or_else(|malformed| panic!("{text} was refused: {malformed}"))
+    parse(text.as_bytes()).unwrap_or_else(|malformed| panic!("{text} was rejected: {malformed}"))
 }
 
 /// Any JSON value of a few levels, numbers within what a binary float holds exactly.
@@ -29,9 +29,9 @@ pub fn any_json() -> impl Strategy<Value = Json> {
         text.clone().prop_map(Json::Text),
     ];
     leaf.prop_recursive(4, 40, 5, move |inner| {
-        let members = prop::collection::btree_map(text.clone(), inner.clone(), 0..5);
-        let shuffled = members
-            .prop_map(|members| members.into_iter().map(|(name, value)| (name.into(), value)).collect::<Vec<_>>())
+        let fields = prop::collection::btree_map(text.clone(), inner.clone(), 0..5);
+        let shuffled = fields
+            .prop_map(|fields| fields.into_iter().map(|(name, value)| (name.into(), value)).collect::<Vec<_>>())
             .prop_shuffle();
         prop_oneof![prop::collection::vec(inner, 0..5).prop_map(Json::Array), shuffled.prop_map(Json::Object)]
     })
@@ -167,14 +167,14 @@ fn deep_nesting_is_rejected_without_a_deep_stack() {
 fn a_mebibyte_of_anything_takes_linear_time() {
     const SIZE: usize = 1 << 20;
     let fill = |unit: &str| unit.repeat(SIZE / unit.len());
-    let members: Vec<String> = (0..SIZE / 10).map(|index| format!("\"{index:05}\":1")).collect();
+    let fields: Vec<String> = (0..SIZE / 10).map(|index| format!("\"{index:05}\":1")).collect();
     let deep = "[".repeat(63) + fill("[1],").as_str() + "[]" + "]".repeat(63).as_str();
     let bodies = [
         fill("["),
         fill("{\"a\":"),
         format!("[{}1]", fill("1,")),
         format!("[{}[]]", fill("[],")),
-        format!("{{{}}}", members.join(",")),
+        format!("{{{}}}", fields.join(",")),
         format!("\"{}\"", fill("a")),
         format!("\"{}\"", fill("\\u0161")),
         format!("\"{}\"", fill("\\\"")),
@@ -244,7 +244,7 @@ fn exponents_cannot_inflate_a_small_body() {
 }
 
 /// With `serde_json`'s feature `arbitrary_precision` on, a number travels through serde as an
-/// object with a member of a private name, and `RawValue` does likewise; code that goes through
+/// object with a field of a private name, and `RawValue` does likewise; code that goes through
 /// serde then takes such an object for a number. Our numbers never pass through serde: whatever the
 /// feature is, such an object stays an object and `300` a number. `cargo test --features
 /// serde_json/arbitrary_precision` runs all vectors with the feature on.
@@ -308,7 +308,7 @@ proptest! {
             (Ok(_), Err(error)) => prop_assert!(error.to_string().contains("out of range"), "{text} was taken: {error}"),
             (Err(malformed), Ok(_)) => prop_assert!(
                 ["duplicate field", "U+0000", "1000 digits"].iter().any(|reason| malformed.problem.contains(reason)),
-                "{text} was refused: {malformed}"
+                "{text} was rejected: {malformed}"
             ),
             (Err(_), Err(_)) => {}
         }

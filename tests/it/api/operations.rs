@@ -84,8 +84,8 @@ on_both_databases! {
         }
         // A key is one of the asking client's.
         assert_eq!(list(&desk, "command=orders.create&idempotencyKey=one").await, Vec::<String>::new());
-        let refused = shop.get("/v1/operations?idempotencyKey=one").await.expect(400);
-        assert_eq!((refused.error().as_str(), &refused.json()["details"][0]["pointer"]), ("InvalidParameter", &json!("/command")));
+        let rejected = shop.get("/v1/operations?idempotencyKey=one").await.expect(400);
+        assert_eq!((rejected.error().as_str(), &rejected.json()["details"][0]["pointer"]), ("InvalidParameter", &json!("/command")));
     }
 
     async fn lists_are_filtered_and_paged(world: World) {
@@ -97,13 +97,13 @@ on_both_databases! {
         let order = shop.get(&made[0]).await.json()["links"]["order"].as_str().expect("a path").to_owned();
         let cancel = shop.post(&format!("{order}/cancel"), "no", &json!({})).await.expect(200).json();
         let cancel = cancel["links"]["operation"].as_str().expect("a path").to_owned();
-        let refused = shop.post(&format!("{order}/cancel"), "no-2", &json!({})).await.expect(409).json();
-        let refused = refused["links"]["operation"].as_str().expect("a path").to_owned();
+        let rejected = shop.post(&format!("{order}/cancel"), "no-2", &json!({})).await.expect(409).json();
+        let rejected = rejected["links"]["operation"].as_str().expect("a path").to_owned();
 
         let order_id = order.rsplit('/').next().expect("a path has an end");
-        assert_eq!(list(&shop, &format!("orderId={order_id}&command=orders.cancel")).await, [refused.clone(), cancel.clone()]);
+        assert_eq!(list(&shop, &format!("orderId={order_id}&command=orders.cancel")).await, [rejected.clone(), cancel.clone()]);
         assert_eq!(list(&shop, &format!("orderId={order_id}&status=succeeded")).await, [cancel, made[0].clone()]);
-        assert_eq!(list(&shop, "status=failed").await, [refused]);
+        assert_eq!(list(&shop, "status=failed").await, [rejected]);
         assert_eq!(list(&shop, "status=unresolved").await, Vec::<String>::new());
         world.database().execute(&format!(
             "UPDATE operations SET status = 'unresolved', completed_at = NULL, replay_until = NULL, remember_until = NULL \
@@ -141,8 +141,8 @@ on_both_databases! {
         let shop = world.shop();
         let path = operation(&shop, "one").await;
         world.database().execute(UNDONE);
-        for (wished, applied) in [("wait=0", "wait=0"), ("wait=1", "wait=1")] {
-            let waited = send(shop.request(Method::GET, &path).header("Prefer", wished)).await.expect(200);
+        for (requested, applied) in [("wait=0", "wait=0"), ("wait=1", "wait=1")] {
+            let waited = send(shop.request(Method::GET, &path).header("Prefer", requested)).await.expect(200);
             assert_eq!(waited.json()["status"], "processing");
             assert_eq!(waited.header("preference-applied"), Some(applied));
             assert!(waited.header("retry-after").is_some());

@@ -39,7 +39,7 @@ on_both_databases! {
             head = head.line(format!("Idempotency-Key: {key}"));
             let media_type = if has("UnsupportedMediaType") { "text/plain" } else { "application/json" };
             head = head.line(format!("Content-Type: {media_type}"));
-            let body = if has("MalformedRequest") { "{" } else { r#"{"noSuchMember":1}"# };
+            let body = if has("MalformedRequest") { "{" } else { r#"{"noSuchField":1}"# };
             let length = if has("PayloadTooLarge") { 1 << 30 } else { body.len() };
             head = head.line(format!("Content-Length: {length}"));
 
@@ -61,12 +61,12 @@ on_both_databases! {
             request.header("Content-Type", "application/json").body(body)
         };
         assert_eq!(send(put("{")).await.expect(400).error(), "MalformedRequest");
-        assert_eq!(send(put(r#"{"noSuchMember":1}"#)).await.expect(428).error(), "PreconditionRequired");
+        assert_eq!(send(put(r#"{"noSuchField":1}"#)).await.expect(428).error(), "PreconditionRequired");
         assert_eq!(Tally::of(world.database()), Tally::default());
         let made = shop.command(Method::PUT, "/v1/orders/web-1", "one", &smallest()).header("If-None-Match", "*");
         send(made).await.expect(201);
         // The key is done now, and still the request is not even compared.
-        assert_eq!(send(put(r#"{"noSuchMember":1}"#)).await.expect(428).error(), "PreconditionRequired");
+        assert_eq!(send(put(r#"{"noSuchField":1}"#)).await.expect(428).error(), "PreconditionRequired");
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
@@ -74,11 +74,11 @@ on_both_databases! {
         let (shop, writer) = (world.shop(), world.caller(TENANT, CLIENT, &["orders:write"]));
         let path = shop.post("/v1/orders", "one", &smallest()).await.expect(201).json()["links"]["self"].clone();
         for path in [path.as_str().expect("a path"), "/v1/orders/ord_0", "/v1/orders?limit=rubbish"] {
-            let mut refused = writer.get(path).await.expect(403).json();
-            refused["traceId"] = json!("");
+            let mut rejected = writer.get(path).await.expect(403).json();
+            rejected["traceId"] = json!("");
             let mut unknown = writer.get("/v1/orders").await.expect(403).json();
             unknown["traceId"] = json!("");
-            assert_eq!(refused, unknown, "{path}");
+            assert_eq!(rejected, unknown, "{path}");
         }
     }
 }

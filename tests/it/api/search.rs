@@ -264,7 +264,7 @@ on_both_databases! {
         let order_id = text(&rest["operations"][0]["orderId"]);
         let of_order = format!("command=orders.put&orderId={order_id}");
         assert_eq!(page(&of_order).await, rest, "the operations of other orders do not count");
-        // Each refused command adds one.
+        // Each rejected command adds one.
         world.database().execute(&format!("UPDATE operations SET order_id = '{order_id}'"));
         assert_eq!(page(&of_order).await, first);
     }

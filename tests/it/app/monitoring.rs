@@ -147,10 +147,10 @@ on_both_databases! {
 
     async fn replay_age_is_measured(world: World) {
         world.restart(&[("ORDERS_METRICS_BIND", "127.0.0.1:0"), ("ORDERS_REPLAY_WINDOW", "10d")]).await;
-        let refused = async || world.shop().post("/v1/orders", "one", &json!({})).await.expect(400);
-        refused().await;
+        let rejected = async || world.shop().post("/v1/orders", "one", &json!({})).await.expect(400);
+        rejected().await;
         retention::age(world.database(), 8 * DAY);
-        refused().await;
+        rejected().await;
         let metrics = Caller::new(world.metrics_address().expect("the setting asked for them"), None);
         let page = metrics.get("/metrics").await.expect(200).text();
         let of = |share| value(&page, &format!("orders_replay_window_used_ratio_bucket{{le=\"{share}\"}}"));

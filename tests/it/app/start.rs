@@ -73,7 +73,7 @@ fn an_invalid_setting_fails_startup_with_one_line() {
     }
 }
 
-/// Such a database takes 'Müller' and refuses 'Ľubomíra', and nobody would know why.
+/// Such a database takes 'Müller' and rejects 'Ľubomíra', and nobody would know why.
 #[test]
 fn a_non_utf8_database_fails_startup() {
     for encoding in ["LATIN1", "SQL_ASCII"] {

@@ -38,7 +38,7 @@ fn client_of(world: &World, tenant: &str) -> Caller {
     world.caller(tenant, CLIENT, &scopes)
 }
 
-/// The members of the answers so far, by name.
+/// The fields of the answers so far, by name.
 pub type Names = BTreeMap<String, String>;
 
 /// `text` with every `{name}` replaced.
@@ -51,7 +51,7 @@ async fn prepare(recipe: &Recipe, client: &Caller, database: &Database) -> Names
     take_steps(recipe.command, recipe.before, client, database).await
 }
 
-/// Makes what has to be there before, once for each `purpose`, and returns the members of the
+/// Makes what has to be there before, once for each `purpose`, and returns the fields of the
 /// answers.
 pub async fn take_steps(purpose: &str, steps: &[Step], client: &Caller, database: &Database) -> Names {
     let mut names = Names::new();
@@ -61,10 +61,9 @@ pub async fn take_steps(purpose: &str, steps: &[Step], client: &Caller, database
             Step::Call(call) => {
                 let answer = ask(client, call, &names, Some(&format!("{purpose}-before-{number}"))).await;
                 assert!(answer.status.is_success(), "{purpose}: {}", answer.text());
-                let Value::Object(members) = answer.json() else { panic!("an answer is an object") };
-                names.extend(
-                    members.iter().filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))),
-                );
+                let Value::Object(fields) = answer.json() else { panic!("an answer is an object") };
+                names
+                    .extend(fields.iter().filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))));
             }
         }
     }
@@ -89,9 +88,9 @@ pub fn request(client: &Caller, call: &Call, names: &Names, key: Option<&str>) -
     request.body(filled(call.body, names))
 }
 
-/// The call with a body that no command takes: an unknown member.
+/// The call with a body that no command takes: an unknown field.
 pub fn with_bad_body(call: &Call) -> Call {
-    Call { body: r#"{"noSuchMember":"s3cret"}"#, ..*call }
+    Call { body: r#"{"noSuchField":"s3cret"}"#, ..*call }
 }
 
 /// Says that `replay` is `first` again, byte for byte.
@@ -110,8 +109,8 @@ pub fn is_replay_of(replay: &Response, first: &Response, command: &str) {
 fn expires_rightly(answer: &Response, operation: &Value, command: &str) {
     let header = answer.header("idempotency-expires").expect("it is on every keyed answer");
     let expires = DateTime::parse_from_rfc2822(header).expect("an HTTP date").to_utc();
-    let instant = |member: &str| -> Option<DateTime<Utc>> {
-        operation[member].as_str().map(|text| DateTime::parse_from_rfc3339(text).expect("RFC 3339").to_utc())
+    let instant = |field: &str| -> Option<DateTime<Utc>> {
+        operation[field].as_str().map(|text| DateTime::parse_from_rfc3339(text).expect("RFC 3339").to_utc())
     };
     let window = TimeDelta::days(7);
     if let Some(completed) = instant("completedAt") {
@@ -150,9 +149,9 @@ on_both_databases! {
             for key in [Some(spec.name), None, Some("not a key")] {
                 let anonymous = ask(&world.anonymous(), &recipe.call, &names, key).await.expect(401);
                 assert_eq!(anonymous.error(), "Unauthenticated", "{}", spec.name);
-                let refused = ask(&powerless, &with_bad_body(&recipe.call), &names, key).await.expect(403);
-                assert_eq!(refused.error(), "Forbidden", "{}", spec.name);
-                assert!(refused.json()["detail"].as_str().is_some_and(|detail| detail.contains(spec.scope)));
+                let rejected = ask(&powerless, &with_bad_body(&recipe.call), &names, key).await.expect(403);
+                assert_eq!(rejected.error(), "Forbidden", "{}", spec.name);
+                assert!(rejected.json()["detail"].as_str().is_some_and(|detail| detail.contains(spec.scope)));
             }
             assert_eq!(world.database().everything(), before, "{}", spec.name);
         }
@@ -212,9 +211,9 @@ on_both_databases! {
             assert_eq!(conflict.header("idempotent-replayed"), None, "{}", spec.name);
             let problem = conflict.json();
             assert_eq!(problem["idempotencyKey"], spec.name);
-            let details = problem["details"].as_array().expect("it says which members differ").iter();
+            let details = problem["details"].as_array().expect("it says which fields differ").iter();
             let pointers: Vec<&Value> = details.map(|detail| &detail["pointer"]).collect();
-            assert!(pointers.contains(&&json!("/noSuchMember")), "{}: {pointers:?}", spec.name);
+            assert!(pointers.contains(&&json!("/noSuchField")), "{}: {pointers:?}", spec.name);
             assert!(!conflict.text().contains("s3cret"), "{}: {}", spec.name, conflict.text());
             assert_eq!(world.database().everything(), before, "{}", spec.name);
         }
@@ -226,9 +225,9 @@ on_both_databases! {
             let names = prepare(recipe, &client, world.database()).await;
             let done = ask(&client, &recipe.call, &names, Some(spec.name)).await;
             assert!(done.status.is_success(), "{}: {}", spec.name, done.text());
-            let (refused, code) = recipe.refused;
+            let (rejected, code) = recipe.rejected;
             for (call, code, key) in
-                [(refused, code, format!("{}-no", spec.name)), (with_bad_body(&recipe.call), "InvalidRequest", format!("{}-bad", spec.name))]
+                [(rejected, code, format!("{}-no", spec.name)), (with_bad_body(&recipe.call), "InvalidRequest", format!("{}-bad", spec.name))]
             {
                 let before = world.database().everything();
                 let first = ask(&client, &call, &names, Some(&key)).await;

@@ -16,20 +16,20 @@ use support::relay::ManualRelay;
 use support::settings::config;
 use support::world::{World, on_both_databases};
 
-mod ask;
+mod background;
 mod body;
 mod contract;
-mod play;
 mod read;
 mod regressions;
+mod requests;
+mod resolve;
 mod rows;
 mod rules;
-mod scene;
+mod runner;
 mod spelling;
 mod step;
-mod wish;
 
-use play::{Ground, play};
+use runner::{Fixture, play};
 use step::{Step, any_steps};
 
 /// Sequences of one run, on each database: a few seconds in a debug build.
@@ -44,28 +44,28 @@ const REPEATS: u32 = 3;
 
 on_both_databases! {
     async fn any_sequence_of_steps_matches_the_model(world: World) {
-        let ends = on_ground(&world, |runtime, ground| search(&runtime, ground));
+        let ends = with_fixture(&world, |runtime, fixture| search(&runtime, fixture));
         assert_variety(&ends);
     }
 }
 
 /// Searches for a sequence that parts the service from the model, and tells how often each command
 /// came to each end.
-fn search(runtime: &Runtime, ground: Ground<'_>) -> BTreeMap<String, u32> {
-    let ground = RefCell::new(ground);
+fn search(runtime: &Runtime, fixture: Fixture<'_>) -> BTreeMap<String, u32> {
+    let fixture = RefCell::new(fixture);
     let (number, has_failed) = (Cell::new(0), Cell::new(false));
     let mut runner = runner(SEQUENCES);
     let searched = runner.run(&any_steps(STEPS), |steps| {
         let repeats = if has_failed.get() { REPEATS } else { 1 };
         let played = (0..repeats).try_for_each(|_| {
             number.set(number.get() + 1);
-            runtime.block_on(play(&mut ground.borrow_mut(), number.get(), &steps))
+            runtime.block_on(play(&mut fixture.borrow_mut(), number.get(), &steps))
         });
         has_failed.set(has_failed.get() || played.is_err());
         played.map_err(TestCaseError::fail)
     });
     match searched {
-        Ok(()) => ground.into_inner().ends,
+        Ok(()) => fixture.into_inner().ends,
         Err(TestError::Fail(difference, steps)) => {
             let steps: Vec<String> = steps.iter().map(|step| format!("{step:?},\n")).collect();
             panic!("{difference}\n\nthe steps:\n{}", steps.concat())
@@ -78,14 +78,14 @@ fn search(runtime: &Runtime, ground: Ground<'_>) -> BTreeMap<String, u32> {
 /// twice; with it each run searches anew.
 pub fn runner(sequences: u32) -> TestRunner {
     let config = Config {
-        cases: wished_sequences().unwrap_or(sequences),
+        cases: requested_sequences().unwrap_or(sequences),
         max_shrink_iters: SHRINKING,
         // A failure is kept as a test with its steps: a seed means something else after the next
         // change of a step.
         failure_persistence: None,
         ..Config::default()
     };
-    match wished_sequences() {
+    match requested_sequences() {
         Some(_) => TestRunner::new(config),
         None => TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha)),
     }
@@ -94,19 +94,19 @@ pub fn runner(sequences: u32) -> TestRunner {
 /// Plays one sequence.
 #[track_caller]
 fn prove(world: &World, steps: &[Step]) {
-    let played = on_ground(world, |runtime, mut ground| runtime.block_on(play(&mut ground, 1, steps)));
+    let played = with_fixture(world, |runtime, mut fixture| runtime.block_on(play(&mut fixture, 1, steps)));
     played.unwrap_or_else(|difference| panic!("{difference}"));
 }
 
 /// Does something on a thread of its own, with a runtime of its own: the search of proptest is not
 /// asynchronous, and the test that waits for it is.
-pub fn on_ground<T: Send>(world: &World, work: impl FnOnce(Runtime, Ground<'_>) -> T + Send) -> T {
+pub fn with_fixture<T: Send>(world: &World, work: impl FnOnce(Runtime, Fixture<'_>) -> T + Send) -> T {
     let (database, caller) = (world.database(), world.anonymous());
     let work = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
         let mut db = Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
         let (erp, relay) = (FakeErp::start(), ManualRelay::on(database, &[]));
-        work(runtime, Ground { database, db: &mut db, erp, relay, caller, ends: BTreeMap::new() })
+        work(runtime, Fixture { database, db: &mut db, erp, relay, caller, ends: BTreeMap::new() })
     };
     let done = std::thread::scope(|scope| scope.spawn(work).join());
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -114,7 +114,7 @@ pub fn on_ground<T: Send>(world: &World, work: impl FnOnce(Runtime, Ground<'_>) 
 
 /// How many sequences the one who runs the test wants.
 #[expect(clippy::disallowed_methods, reason = "how long the test is to search is for its runner to say")]
-fn wished_sequences() -> Option<u32> {
+fn requested_sequences() -> Option<u32> {
     std::env::var("PROPTEST_CASES").ok().map(|cases| cases.parse().expect("PROPTEST_CASES is a number"))
 }
 

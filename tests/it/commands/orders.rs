@@ -28,10 +28,10 @@ async fn made(caller: &Caller, key: &str, body: impl Into<Vec<u8>>) -> Response 
     caller.get(created.header("location").expect("it was made")).await.expect(200)
 }
 
-/// The values of one member of every line.
-fn of_lines(order: &Value, member: &str) -> Vec<Value> {
+/// The values of one field of every line.
+fn of_lines(order: &Value, field: &str) -> Vec<Value> {
     let lines = order["items"].as_array().expect("an order has lines");
-    lines.iter().map(|line| line[member].clone()).collect()
+    lines.iter().map(|line| line[field].clone()).collect()
 }
 
 /// The ids of a page.
@@ -188,7 +188,7 @@ on_both_databases! {
     async fn every_filter_finds_its_orders(world: World) {
         let shop = world.shop();
         let mut order_ids = Vec::new();
-        for (number, members) in [
+        for (number, fields) in [
             json!({"channel": "web/sk", "externalOrderId": "1", "customerId": "ann"}),
             json!({"channel": "web/cz", "externalOrderId": "1", "customerId": "bob"}),
             json!({"externalOrderId": "2", "customerId": "ann"}),
@@ -196,7 +196,7 @@ on_both_databases! {
         .iter()
         .enumerate()
         {
-            let created = shop.post("/v1/orders", &format!("key-{number}"), &with(members)).await.expect(201).json();
+            let created = shop.post("/v1/orders", &format!("key-{number}"), &with(fields)).await.expect(201).json();
             order_ids.push(created["orderId"].as_str().expect("an id").to_owned());
         }
         shop.post(&format!("/v1/orders/{}/cancel", order_ids[2]), "no", &json!({})).await.expect(200);
@@ -240,9 +240,9 @@ on_both_databases! {
             ("cursor=312000", vec!["/cursor"]),
             ("limit=0&status=lost&createdTo=x", vec!["/limit", "/status", "/createdTo"]),
         ] {
-            let refused = shop.get(&format!("/v1/orders?{query}")).await.expect(400);
-            assert_eq!(refused.error(), "InvalidParameter", "{query}");
-            let problem = refused.json();
+            let rejected = shop.get(&format!("/v1/orders?{query}")).await.expect(400);
+            assert_eq!(rejected.error(), "InvalidParameter", "{query}");
+            let problem = rejected.json();
             let details = problem["details"].as_array().expect("it says what is wrong").iter();
             let told: Vec<&str> = details.map(|detail| detail["pointer"].as_str().expect("a pointer")).collect();
             assert_eq!(told, pointers, "{query}");

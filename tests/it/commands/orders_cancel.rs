@@ -22,7 +22,7 @@ async fn cancel(caller: &Caller, path: &str, key: &str) -> Response {
 
 /// Asserts that the response is this rejection, that it is stored, and that nothing else was
 /// written.
-async fn is_refused(world: &World, caller: &Caller, path: &str, key: &str, code: &str) -> Response {
+async fn is_rejected(world: &World, caller: &Caller, path: &str, key: &str, code: &str) -> Response {
     let before = Tally::of(world.database());
     let orders = world.rows("SELECT order_id, status, version FROM orders ORDER BY order_id");
     let first = cancel(caller, path, key).await;
@@ -94,19 +94,19 @@ on_both_databases! {
         // answer.
         let replay = cancel(&shop, &path, "no").await.expect(200);
         assert_eq!((replay.header("idempotent-replayed"), &replay.body), (Some("true"), &asked.body));
-        is_refused(&world, &shop, &path, "again", "OrderAlreadyCancelled").await;
+        is_rejected(&world, &shop, &path, "again", "OrderAlreadyCancelled").await;
     }
 
     async fn a_closed_order_cannot_be_cancelled(world: World) {
         let shop = world.shop();
         let (path, _) = order(&shop, "one").await;
         world.database().execute("UPDATE orders SET status = 'rejected', given_up_at = created_at");
-        let refused = is_refused(&world, &shop, &path, "rejected", "OrderNotCancellable").await;
-        assert_eq!(refused.json()["links"]["order"], json!(path));
+        let rejected = is_rejected(&world, &shop, &path, "rejected", "OrderNotCancellable").await;
+        assert_eq!(rejected.json()["links"]["order"], json!(path));
         world.database().execute("UPDATE orders SET status = 'accepted'");
         cancel(&shop, &path, "no").await.expect(200);
-        is_refused(&world, &shop, &path, "again", "OrderAlreadyCancelled").await;
-        let unknown = is_refused(&world, &shop, "/v1/orders/ord_0", "unknown", "OrderNotFound").await;
+        is_rejected(&world, &shop, &path, "again", "OrderAlreadyCancelled").await;
+        let unknown = is_rejected(&world, &shop, "/v1/orders/ord_0", "unknown", "OrderNotFound").await;
         assert_eq!(unknown.status, 404);
     }
 

@@ -44,7 +44,7 @@ fn message(kind: &str, state: &str) -> (String, String) {
 
 /// Asserts that the response is this rejection, that it is stored, and that nothing else was
 /// written.
-async fn is_refused(world: &World, code: &str, ask: impl AsyncFn() -> Response) {
+async fn is_rejected(world: &World, code: &str, ask: impl AsyncFn() -> Response) {
     let before = Tally::of(world.database());
     let orders = world.rows("SELECT order_id, status, version, document FROM orders ORDER BY order_id");
     let first = ask().await;
@@ -83,7 +83,7 @@ on_both_databases! {
         assert_eq!((made.header("location"), &made.json()["orderId"]), (Some(PATH), &json!("web-1")));
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
         assert_eq!(etag(&shop).await, "\"1\"");
-        is_refused(&world, "PreconditionFailed", async || put(&shop, "two", NEW, &smallest()).await).await;
+        is_rejected(&world, "PreconditionFailed", async || put(&shop, "two", NEW, &smallest()).await).await;
         // The same id in another tenant is another order.
         let other = world.caller("other", "shop", &["orders:write"]);
         put(&other, "one", NEW, &smallest()).await.expect(201);
@@ -94,8 +94,8 @@ on_both_databases! {
         let long = "x".repeat(65);
         for id in ["ord_1", "-a", ".a", "a%20b", "a%2Fb", "%C4%8D", long.as_str()] {
             let request = || send(shop.command(Method::PUT, &format!("/v1/orders/{id}"), id, &smallest()).header("If-None-Match", "*"));
-            let refused = request().await.expect(400);
-            assert_eq!((refused.error().as_str(), &refused.json()["details"][0]["code"]), ("InvalidRequest", &json!("BadOrderId")), "{id}");
+            let rejected = request().await.expect(400);
+            assert_eq!((rejected.error().as_str(), &rejected.json()["details"][0]["code"]), ("InvalidRequest", &json!("BadOrderId")), "{id}");
             assert_eq!(request().await.header("idempotent-replayed"), Some("true"), "{id}");
         }
         assert_eq!(Tally::of(world.database()), Tally::responses(7));
@@ -132,7 +132,7 @@ on_both_databases! {
         put(&shop, "two", Some(("If-Match", "\"1\"")), &of(2)).await.expect(200);
         for stale in ["\"1\"", "\"0\", \"9\"", "W/\"2\""] {
             let key = format!("stale {stale}").replace([' ', '"'], "-");
-            is_refused(&world, "PreconditionFailed", async || put(&shop, &key, Some(("If-Match", stale)), &of(3)).await).await;
+            is_rejected(&world, "PreconditionFailed", async || put(&shop, &key, Some(("If-Match", stale)), &of(3)).await).await;
         }
         // The client's retry under a new key: it stands already, and nothing is done twice.
         let (before, outbox) = (Tally::of(world.database()), messages(&world));
@@ -160,7 +160,7 @@ on_both_databases! {
         let shop = world.shop();
         for tags in ["*", "\"1\""] {
             let key = format!("key-{}", tags.len());
-            is_refused(&world, "PreconditionFailed", async || put(&shop, &key, Some(("If-Match", tags)), &smallest()).await).await;
+            is_rejected(&world, "PreconditionFailed", async || put(&shop, &key, Some(("If-Match", tags)), &smallest()).await).await;
         }
     }
 
@@ -169,7 +169,7 @@ on_both_databases! {
         put(&shop, "one", NEW, &smallest()).await.expect(201);
         let conflict = put(&shop, "one", Some(("If-Match", "\"1\"")), &smallest()).await.expect(409);
         assert_eq!(conflict.error(), "IdempotencyKeyConflict");
-        // No member of the body differs.
+        // No field of the body differs.
         assert_eq!(conflict.json()["details"], json!(null));
         let elsewhere = shop.command(Method::PUT, "/v1/orders/web-2", "one", &smallest()).header("If-None-Match", "*");
         assert_eq!(send(elsewhere).await.expect(409).error(), "IdempotencyKeyConflict");
@@ -180,7 +180,7 @@ on_both_databases! {
         let shop = world.shop();
         let order = with(&json!({"channel": "web", "externalOrderId": "N1"}));
         put(&shop, "one", NEW, &order).await.expect(201);
-        for (number, members) in [
+        for (number, fields) in [
             json!({"channel": "web", "externalOrderId": "N2"}),
             json!({"channel": "app", "externalOrderId": "N1"}),
             json!({"channel": "web"}),
@@ -190,7 +190,7 @@ on_both_databases! {
         .enumerate()
         {
             let key = format!("key-{number}");
-            is_refused(&world, "OrderIdentityFixed", async || put(&shop, &key, Some(("If-Match", "*")), &with(members)).await).await;
+            is_rejected(&world, "OrderIdentityFixed", async || put(&shop, &key, Some(("If-Match", "*")), &with(fields)).await).await;
         }
         let second = shop.command(Method::PUT, "/v1/orders/web-2", "two", &order).header("If-None-Match", "*");
         let duplicate = send(second).await.expect(409);
@@ -203,11 +203,11 @@ on_both_databases! {
         put(&shop, "one", NEW, &of(1)).await.expect(201);
         for status in ["confirmed", "cancelling", "cancelled"] {
             world.database().execute(&format!("UPDATE orders SET status = '{status}'"));
-            is_refused(&world, "OrderNotReplaceable", async || put(&shop, status, Some(("If-Match", "*")), &of(2)).await).await;
+            is_rejected(&world, "OrderNotReplaceable", async || put(&shop, status, Some(("If-Match", "*")), &of(2)).await).await;
         }
         // The ERP is being asked at this moment.
         world.database().execute("UPDATE orders SET status = 'accepted'; UPDATE outbox SET state = 'leased'");
-        is_refused(&world, "OrderNotReplaceable", async || put(&shop, "leased", Some(("If-Match", "*")), &of(2)).await).await;
+        is_rejected(&world, "OrderNotReplaceable", async || put(&shop, "leased", Some(("If-Match", "*")), &of(2)).await).await;
         world.database().execute("UPDATE orders SET status = 'rejected'; UPDATE outbox SET state = 'delivered'");
         let replaced = put(&shop, "again", Some(("If-Match", "*")), &of(2)).await.expect(200);
         assert_eq!(replaced.json()["status"], "accepted");

@@ -25,8 +25,8 @@ pub async fn pay(caller: &Caller, key: &str, order_id: &str, amount: &str, refer
     caller.post("/v1/payments", key, &body).await
 }
 
-fn made(answer: &Response, member: &str) -> String {
-    answer.json()[member].as_str().expect("an id is text").to_owned()
+fn made(answer: &Response, field: &str) -> String {
+    answer.json()[field].as_str().expect("an id is text").to_owned()
 }
 
 /// The `ETag` of an order, and what was paid of it.
@@ -129,12 +129,12 @@ on_both_databases! {
         ];
         for (index, (currency, amount, code)) in cases.into_iter().enumerate() {
             let body = json!({"orderId": order_id, "amount": amount, "currency": currency, "method": "card"});
-            let refused = teller.post("/v1/payments", &format!("k{index}"), &body).await.expect(400);
-            let detail = &refused.json()["details"][0];
+            let rejected = teller.post("/v1/payments", &format!("k{index}"), &body).await.expect(400);
+            let detail = &rejected.json()["details"][0];
             assert_eq!((&detail["pointer"], &detail["code"]), (&json!("/amount"), &json!(code)), "{body}");
         }
-        let refused = teller.post("/v1/payments", "all", &json!({"amount": "0.001", "currency": "EUR"})).await.expect(400);
-        assert_eq!(refused.json()["details"].as_array().map(Vec::len), Some(3), "{}", refused.text());
+        let rejected = teller.post("/v1/payments", "all", &json!({"amount": "0.001", "currency": "EUR"})).await.expect(400);
+        assert_eq!(rejected.json()["details"].as_array().map(Vec::len), Some(3), "{}", rejected.text());
         assert_eq!((world.count("payments"), world.count("operations")), (0, 8));
         pay(&teller, "k", &order_id, "1.500", None).await.expect(201);
     }

@@ -114,8 +114,8 @@ on_both_databases! {
         let body = with(&json!({"currency": "EUR"}));
         let made = world.shop().post("/v1/orders", "o1", &body).await.expect(201).json();
         let order_id = made["orderId"].as_str().expect("an id");
-        let refused = refund(&teller, "r1", order_id, "0.01", None).await.expect(409);
-        assert_eq!(refused.json()["detail"], "Only 0 EUR of the paid amount can still be refunded.");
+        let rejected = refund(&teller, "r1", order_id, "0.01", None).await.expect(409);
+        assert_eq!(rejected.json()["detail"], "Only 0 EUR of the paid amount can still be refunded.");
         pay(&teller, "p1", order_id, "12.30", None).await.expect(201);
         refund(&teller, "r2", order_id, "12.30", None).await.expect(201);
         assert_eq!(refund(&teller, "r3", order_id, "0.01", None).await.expect(409).error(), "RefundTooHigh");
@@ -135,8 +135,8 @@ on_both_databases! {
     async fn every_amount_of_a_refund_fits_the_currency(world: World) {
         let teller = teller(&world);
         let body = json!({"orderId": "ord_0", "amount": "1.5", "currency": "JPY", "items": [{"lineId": "1", "qty": 0, "amount": "0.5"}]});
-        let refused = teller.post("/v1/refunds", "r1", &body).await.expect(400).json();
-        let pointers: Vec<&Value> = refused["details"].as_array().expect("a list").iter().map(|fault| &fault["pointer"]).collect();
+        let rejected = teller.post("/v1/refunds", "r1", &body).await.expect(400).json();
+        let pointers: Vec<&Value> = rejected["details"].as_array().expect("a list").iter().map(|fault| &fault["pointer"]).collect();
         assert_eq!(pointers, ["/amount", "/items/0/amount"]);
         let body = json!({"orderId": "ord_0", "amount": "0", "currency": "EUR"});
         assert_eq!(teller.post("/v1/refunds", "r2", &body).await.expect(400).json()["details"][0]["code"], "TooSmall");

@@ -26,8 +26,8 @@ async fn release(caller: &Caller, key: &str, reservation_id: &str) -> Response {
     caller.post_bytes(&format!("/v1/reservations/{reservation_id}/release"), key, "{}").await
 }
 
-fn id(answer: &Response, member: &str) -> String {
-    answer.json()[member].as_str().expect("an id is text").to_owned()
+fn id(answer: &Response, field: &str) -> String {
+    answer.json()[field].as_str().expect("an id is text").to_owned()
 }
 
 async fn order(world: &World, key: &str) -> String {
@@ -108,11 +108,11 @@ on_both_databases! {
         let warehouse = warehouse(&world);
         put(&warehouse, "A", "s1", "5").await.expect(201);
         put(&warehouse, "B", "s2", "2").await.expect(201);
-        let refused =
+        let rejected =
             reserve(&warehouse, "r1", &[("A", "5"), ("B", "1.5"), ("nobody knows it", "1"), ("B", "1")]).await.expect(409);
-        assert_eq!(refused.error(), "InsufficientStock");
+        assert_eq!(rejected.error(), "InsufficientStock");
         assert_eq!(
-            refused.json()["details"],
+            rejected.json()["details"],
             json!([
                 {"pointer": "/items/1/qty", "code": "NotAvailable",
                     "message": "2 of this SKU is available, 2.5 was requested."},
@@ -127,23 +127,23 @@ on_both_databases! {
         assert_eq!(level(&warehouse, "B").await, ["2", "2", "0"]);
     }
 
-    /// The case that refusals are recorded for: a lost "out of stock" must not become an order when
-    /// it is asked for again.
+    /// The case that rejections are recorded for: a lost "out of stock" must not become an order
+    /// when it is asked for again.
     async fn insufficient_stock_is_replayed_after_restocking(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "0").await.expect(201);
-        let refused = reserve(&warehouse, "r1", &[("ABC", "1")]).await.expect(409);
-        assert_eq!(refused.error(), "InsufficientStock");
+        let rejected = reserve(&warehouse, "r1", &[("ABC", "1")]).await.expect(409);
+        assert_eq!(rejected.error(), "InsufficientStock");
         put(&warehouse, "ABC", "s2", "1").await.expect(200);
 
         let replay = reserve(&warehouse, "r1", &[("ABC", "1")]).await.expect(409);
-        assert_replay(&replay, &refused);
+        assert_replay(&replay, &rejected);
         assert_eq!(world.count("reservations"), 0);
         assert_eq!(level(&warehouse, "ABC").await, ["1", "0", "1"]);
 
         reserve(&warehouse, "r2", &[("ABC", "1")]).await.expect(201);
         assert_eq!(level(&warehouse, "ABC").await, ["1", "1", "0"]);
-        assert_eq!(reserve(&warehouse, "r1", &[("ABC", "1")]).await.expect(409).body, refused.body);
+        assert_eq!(reserve(&warehouse, "r1", &[("ABC", "1")]).await.expect(409).body, rejected.body);
     }
 
     async fn an_expired_reservation_frees_its_stock_without_cleanup(world: World) {
@@ -161,9 +161,9 @@ on_both_databases! {
         put(&warehouse, "ABC", "s3", "1").await.expect(200);
         reserve(&warehouse, "r3", &[("ABC", "1")]).await.expect(201);
         // There is nothing to give back, and what the other holds is not given back by mistake.
-        let refused = release(&warehouse, "r4", &reservation).await.expect(409);
-        assert_eq!(refused.error(), "ReservationAlreadyReleased");
-        assert_eq!(refused.json()["detail"], "The reservation expired at 2020-01-01T00:00:00.000Z.");
+        let rejected = release(&warehouse, "r4", &reservation).await.expect(409);
+        assert_eq!(rejected.error(), "ReservationAlreadyReleased");
+        assert_eq!(rejected.json()["detail"], "The reservation expired at 2020-01-01T00:00:00.000Z.");
         assert_eq!(level(&warehouse, "ABC").await, ["1", "1", "0"]);
         assert_eq!(world.count("reservation_lines WHERE held_until IS NOT NULL"), 1, "no clock brings the first one back");
     }
@@ -201,20 +201,20 @@ on_both_databases! {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "1").await.expect(201);
         let body = json!({"items": items(&[("ABC", "1")]), "expiresAt": "2020-01-01T00:00:00Z"});
-        let refused = warehouse.post("/v1/reservations", "r1", &body).await.expect(400);
-        assert_eq!(refused.error(), "InvalidRequest");
-        assert_eq!(refused.json()["details"][0]["pointer"], "/expiresAt");
-        assert_eq!(refused.json()["details"][0]["code"], "NotInTheFuture");
+        let rejected = warehouse.post("/v1/reservations", "r1", &body).await.expect(400);
+        assert_eq!(rejected.error(), "InvalidRequest");
+        assert_eq!(rejected.json()["details"][0]["pointer"], "/expiresAt");
+        assert_eq!(rejected.json()["details"][0]["code"], "NotInTheFuture");
         let replay = warehouse.post("/v1/reservations", "r1", &body).await.expect(400);
-        assert_replay(&replay, &refused);
+        assert_replay(&replay, &rejected);
         assert_eq!((world.count("reservations"), world.count("claims")), (0, 2));
     }
 
     async fn an_invalid_body_reports_every_violation(world: World) {
         let warehouse = warehouse(&world);
         let body = json!({"items": [{"sku": "", "qty": 0}, {"qty": "1.0000001"}], "orderId": "", "until": 1});
-        let refused = warehouse.post("/v1/reservations", "r1", &body).await.expect(400);
-        let details = refused.json()["details"].clone();
+        let rejected = warehouse.post("/v1/reservations", "r1", &body).await.expect(400);
+        let details = rejected.json()["details"].clone();
         let pointers: Vec<&str> =
             details.as_array().expect("a list").iter().filter_map(|fault| fault["pointer"].as_str()).collect();
         assert_eq!(
@@ -269,13 +269,13 @@ on_both_databases! {
         assert_eq!(level(&warehouse, "ABC").await, ["9", "3", "6"]);
         assert_eq!(release(&warehouse, "r4", &path).await.expect(409).error(), "ReservationAlreadyReleased");
 
-        let refused = warehouse.post("/v1/reservations", "r5", &of(&first, "1")).await.expect(409);
-        assert_eq!((refused.error(), &refused.json()["orderId"]), ("OrderClosed".to_owned(), &json!(first)));
-        assert_eq!(refused.json()["links"]["order"], format!("/v1/orders/{first}"));
+        let rejected = warehouse.post("/v1/reservations", "r5", &of(&first, "1")).await.expect(409);
+        assert_eq!((rejected.error(), &rejected.json()["orderId"]), ("OrderClosed".to_owned(), &json!(first)));
+        assert_eq!(rejected.json()["links"]["order"], format!("/v1/orders/{first}"));
         for status in ["rejected", "cancelling"] {
             world.database().execute(&format!("UPDATE orders SET status = '{status}' WHERE order_id = '{second}'"));
-            let refused = warehouse.post("/v1/reservations", status, &of(&second, "1")).await.expect(409);
-            assert_eq!(refused.error(), "OrderClosed");
+            let rejected = warehouse.post("/v1/reservations", status, &of(&second, "1")).await.expect(409);
+            assert_eq!(rejected.error(), "OrderClosed");
         }
         let unknown = warehouse.post("/v1/reservations", "r6", &of("ord_0", "1")).await.expect(404);
         assert_eq!(unknown.error(), "OrderNotFound");
@@ -298,8 +298,8 @@ on_both_databases! {
         assert_eq!(without_request(&theirs.expect(404)), without_request(&unknown.expect(404)));
         put(&other_tenant, "ABC", "s1", "1").await.expect(201);
         let body = json!({"items": items(&[("ABC", "1")]), "orderId": order});
-        let refused = other_tenant.post("/v1/reservations", "r3", &body).await.expect(404);
-        assert_eq!(refused.error(), "OrderNotFound");
+        let rejected = other_tenant.post("/v1/reservations", "r3", &body).await.expect(404);
+        assert_eq!(rejected.error(), "OrderNotFound");
         assert_eq!(level(&warehouse, "ABC").await, ["1", "1", "0"]);
         assert_eq!(world.count("reservations"), 1);
     }

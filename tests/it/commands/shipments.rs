@@ -98,13 +98,13 @@ on_both_databases! {
         let before = read(&world, &order_id).await;
         // One line may stand twice: the sum counts.
         let too_much = json!([{"lineId": "a", "qty": "0.5"}, {"lineId": "b", "qty": "0.5"}, {"lineId": "a", "qty": "0.6"}, {"lineId": "x", "qty": 1}]);
-        let refused = ship(&warehouse, "s2", &order_id, "OUT/2", &too_much).await.expect(409);
-        assert_eq!(refused.error(), "ShippedTooMuch");
-        let faults = refused.json()["details"].clone();
+        let rejected = ship(&warehouse, "s2", &order_id, "OUT/2", &too_much).await.expect(409);
+        assert_eq!(rejected.error(), "ShippedTooMuch");
+        let faults = rejected.json()["details"].clone();
         let faults = faults.as_array().expect("a list").iter().map(|fault| json!([fault["pointer"], fault["code"]]));
         assert_eq!(faults.collect::<Vec<_>>(), [
             json!(["/items/0/qty", "NotAvailable"]), json!(["/items/2/qty", "NotAvailable"]), json!(["/items/3/lineId", "UnknownLine"])]);
-        assert_eq!(refused.json()["details"][0]["message"], "1 of this line is open, 1.1 would be shipped.");
+        assert_eq!(rejected.json()["details"][0]["message"], "1 of this line is open, 1.1 would be shipped.");
 
         // A shipment that is told twice is a duplicate, though it would be too much too, and for
         // ever.
@@ -150,8 +150,8 @@ on_both_databases! {
 
         put("t2", tracking).await.expect(200);
         assert_eq!(read(&world, &order_id).await.0, after);
-        let refused = put("t3", json!({"trackingUrl": "javascript:alert(1)"})).await.expect(400).json();
-        assert_eq!((&refused["details"][0]["pointer"], &refused["details"][0]["code"]), (&json!("/trackingUrl"), &json!("NotAUrl")));
+        let rejected = put("t3", json!({"trackingUrl": "javascript:alert(1)"})).await.expect(400).json();
+        assert_eq!((&rejected["details"][0]["pointer"], &rejected["details"][0]["code"]), (&json!("/trackingUrl"), &json!("NotAUrl")));
         // What is left out is gone.
         put("t4", json!({"carrier": "DPD"})).await.expect(200);
         let shipment = read(&world, &order_id).await.1["shipments"][0].clone();

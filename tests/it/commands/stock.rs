@@ -38,9 +38,9 @@ pub fn assert_replay(replay: &Response, first: &Response) {
 /// What a problem says of the case, without what belongs to the one request: its trace and its key.
 pub fn without_request(answer: &Response) -> Value {
     let mut problem = answer.json();
-    let members = problem.as_object_mut().expect("a problem is an object");
+    let fields = problem.as_object_mut().expect("a problem is an object");
     for name in ["traceId", "idempotencyKey", "links"] {
-        members.remove(name);
+        fields.remove(name);
     }
     problem
 }
@@ -89,17 +89,17 @@ on_both_databases! {
 
         let longest = "č".repeat(255);
         put(&warehouse, &longest, "k2", "1").await.expect(201);
-        let refused = put(&warehouse, &format!("{longest}x"), "k3", "1").await.expect(400);
-        assert_eq!(refused.error(), "InvalidRequest");
-        assert_eq!(refused.json()["details"][0]["code"], "TooLong");
+        let rejected = put(&warehouse, &format!("{longest}x"), "k3", "1").await.expect(400);
+        assert_eq!(rejected.error(), "InvalidRequest");
+        assert_eq!(rejected.json()["details"][0]["code"], "TooLong");
         assert_eq!(world.count("stock"), 2);
     }
 
     async fn an_undecodable_sku_is_malformed(world: World) {
         let warehouse = warehouse(&world);
         for path in ["%FF", "a%00b"] {
-            let refused = put(&warehouse, path, "k1", "1").await.expect(400);
-            assert_eq!(refused.error(), "MalformedRequest");
+            let rejected = put(&warehouse, path, "k1", "1").await.expect(400);
+            assert_eq!(rejected.error(), "MalformedRequest");
             assert_eq!(warehouse.get(&format!("/v1/stock/{path}")).await.expect(400).error(), "MalformedRequest");
         }
         assert_eq!((world.count("stock"), world.count("claims")), (0, 0));
@@ -109,8 +109,8 @@ on_both_databases! {
     async fn an_invalid_quantity_is_rejected_and_changes_nothing(world: World) {
         let warehouse = warehouse(&world);
         for (index, quantity) in ["-1", "1000000000", "0.0000001", "1e2", ""].into_iter().enumerate() {
-            let refused = put(&warehouse, "ABC", &format!("k{index}"), quantity).await.expect(400);
-            assert_eq!(refused.json()["details"][0]["pointer"], "/onHand", "{quantity}");
+            let rejected = put(&warehouse, "ABC", &format!("k{index}"), quantity).await.expect(400);
+            assert_eq!(rejected.json()["details"][0]["pointer"], "/onHand", "{quantity}");
         }
         assert_eq!((world.count("stock"), world.count("claims"), world.count("operations")), (0, 5, 5));
         put(&warehouse, "ABC", "greatest", "999999999.999999").await.expect(201);
@@ -124,13 +124,13 @@ on_both_databases! {
         let reservation = json!({"items": [{"sku": "ABC", "qty": "1.5"}, {"sku": "ABC", "qty": 2}]});
         let reserved = warehouse.post("/v1/reservations", "r1", &reservation).await.expect(201).json();
 
-        let refused = put(&warehouse, "ABC", "k2", "3.499999").await.expect(409);
-        assert_eq!(refused.error(), "StockBelowReserved");
+        let rejected = put(&warehouse, "ABC", "k2", "3.499999").await.expect(409);
+        assert_eq!(rejected.error(), "StockBelowReserved");
         assert_eq!(
-            refused.json()["detail"],
+            rejected.json()["detail"],
             "3.5 of this SKU is reserved, so at least that much must be on hand."
         );
-        assert_eq!(refused.json()["links"]["stock"], "/v1/stock/ABC");
+        assert_eq!(rejected.json()["links"]["stock"], "/v1/stock/ABC");
         assert_eq!(level(&warehouse, "ABC").await, ["5", "3.5", "1.5"]);
         put(&warehouse, "ABC", "k3", "3.5").await.expect(200);
         assert_eq!(level(&warehouse, "ABC").await, ["3.5", "3.5", "0"]);
@@ -139,7 +139,7 @@ on_both_databases! {
         warehouse.post(&path, "k4", &json!({})).await.expect(200);
         put(&warehouse, "ABC", "k5", "0").await.expect(200);
         let replay = put(&warehouse, "ABC", "k2", "3.499999").await.expect(409);
-        assert_replay(&replay, &refused);
+        assert_replay(&replay, &rejected);
     }
 
     async fn concurrent_requests_create_a_sku_once(world: World) {

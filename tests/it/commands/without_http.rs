@@ -33,8 +33,8 @@ async fn an_order_is_handed_in_without_a_request(dialect: Dialect) {
     let pools = Pools::open(&config.database, 2, Duration::from_secs(5)).expect("the database opens");
     let service = Service::new(&config, &pools);
 
-    let refused = submit_order(&database, &service, &["orders:read"]).await.expect_err("the scope is missing");
-    assert_eq!((refused.code, Tally::of(&database)), (Code::Forbidden, Tally::default()));
+    let rejected = submit_order(&database, &service, &["orders:read"]).await.expect_err("the scope is missing");
+    assert_eq!((rejected.code, Tally::of(&database)), (Code::Forbidden, Tally::default()));
 
     let Ok(Outcome::First { response, rejected: false, .. }) =
         submit_order(&database, &service, &["orders:write"]).await

@@ -192,8 +192,8 @@ async fn webhook_check_is_signed_and_explains_the_response() {
         }
     }
     erp.verify("whsec_bm90IHRoZSBzZWNyZXQgdGhhdCB3ZSBob2xk");
-    let refused = lookup.ping(now).await.map_err(|failure| failure.to_string());
-    assert!(refused.is_err_and(|said| said.contains("the secret was rejected")));
+    let rejected = lookup.ping(now).await.map_err(|failure| failure.to_string());
+    assert!(rejected.is_err_and(|said| said.contains("the secret was rejected")));
 }
 
 #[test]
@@ -214,10 +214,10 @@ fn cli_help_lists_gateway_options_and_defaults() {
         let shown = help.split("--").find(|part| part.starts_with(option));
         assert!(shown.is_some_and(|shown| shown.contains(said)), "{option}: {help}");
     }
-    let refused = run(&["--tenant", "acme", "--kind", "tryton"]);
+    let rejected = run(&["--tenant", "acme", "--kind", "tryton"]);
     assert!(
-        ["--url <URL>", "--secret-env <NAME>", "--web-shop <ID>"].iter().all(|needed| refused.contains(needed)),
-        "{refused}"
+        ["--url <URL>", "--secret-env <NAME>", "--web-shop <ID>"].iter().all(|needed| rejected.contains(needed)),
+        "{rejected}"
     );
 }
 
@@ -291,7 +291,7 @@ on_both_databases! {
             assert!(said.starts_with("error: ") || said.lines().count() == 1, "one line: {said}");
         }
         let kept = world.rows("SELECT kind FROM connections");
-        assert_eq!(kept, [json!({"kind": "webhook"})], "what was refused has changed nothing");
+        assert_eq!(kept, [json!({"kind": "webhook"})], "what was rejected has changed nothing");
     }
 
     async fn gateway_options_are_stored_as_one_object(world: World) {

@@ -144,7 +144,7 @@ async fn lost_race_counts_as_already_delivered() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     gateway.send(&created(&small(2))).await.expect("it is taken");
-    // The first request has not committed when it is looked for, and has when Odoo refuses the
+    // The first request has not committed when it is looked for, and has when Odoo rejects the
     // second.
     odoo.script("ir.model.data/check_object_reference", &[Action::NotFound]);
     odoo.script("sale.order/load", &[Action::Reject]);
@@ -197,16 +197,16 @@ async fn shipped_or_invoiced_sale_is_not_cancelled() {
     gateway.send(&created(&small(2))).await.expect("it is taken");
     gateway.advance(&created(&small(2))).await.expect("it is confirmed");
     let cancel = delivery(MessageType::OrderCancelled, "web/1", &Value::Null);
-    for (member, value, usual, why) in [
+    for (field, value, usual, why) in [
         ("delivery_status", json!("partial"), json!("pending"), "on its way to the customer"),
         ("delivery_status", json!("full"), json!("pending"), "on its way to the customer"),
         ("invoice_status", json!("invoiced"), json!("no"), "invoiced"),
         ("invoice_ids", json!([7]), json!([]), "invoiced"),
     ] {
-        odoo.with(|odoo| odoo.orders[0][member] = value);
+        odoo.with(|odoo| odoo.orders[0][field] = value);
         let said = format!("the sale S00001 is {why} in the ERP");
-        assert_eq!(gateway.send(&cancel).await, Err(Failure::Rejected(said)), "{member}");
-        odoo.with(|odoo| odoo.orders[0][member] = usual);
+        assert_eq!(gateway.send(&cancel).await, Err(Failure::Rejected(said)), "{field}");
+        odoo.with(|odoo| odoo.orders[0][field] = usual);
     }
     assert_eq!((odoo.requests("sale.order/action_cancel"), &orders(&odoo)[0]["state"]), (0, &json!("sale")));
     odoo.script("sale.order/action_cancel", &[Action::Reject]);

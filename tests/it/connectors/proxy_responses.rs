@@ -37,11 +37,11 @@ on_both_databases! {
         let (url, asked) = cache(vec![(503, "", "Backend fetch failed"), (404, forced, ""), (404, late, ""), (200, "", "")]);
         set(&world, &remote((TENANT, Destination::Erp), "webhook", &url));
         let (_, operation_id) = create(&shop, "1").await;
-        let doubts = || world.rows("SELECT unknown_since FROM outbox WHERE state = 'waiting'");
+        let unknown_since = || world.rows("SELECT unknown_since FROM outbox WHERE state = 'waiting'");
         relay.step().await;
-        let first = doubts();
+        let first = unknown_since();
         make_due(&world);
-        assert_eq!((relay.step().await, doubts()), (1, first), "the settle window does not begin anew");
+        assert_eq!((relay.step().await, unknown_since()), (1, first), "the settle window does not begin anew");
         // The same age, as behind a clock that is an hour late, is of an answer from after the
         // window by now.
         end_settle_window(&world);
@@ -90,7 +90,7 @@ on_both_databases! {
             relay.drain(&world).await;
             let stopped = operation(&shop, &operation_id).await;
             assert_eq!((&stopped["status"], outcomes(&stopped)), (&json!("unresolved"), vec!["unavailable".to_owned(); 3]), "{name}");
-            assert_eq!(order(&shop, &order_id).await["status"], "accepted", "{name}: nobody has refused it");
+            assert_eq!(order(&shop, &order_id).await["status"], "accepted", "{name}: nobody has rejected it");
 
             // The page is gone, and an operator retries.
             erp.always("nothing holds this", Step::Accept);

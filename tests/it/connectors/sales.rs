@@ -36,8 +36,8 @@ pub fn refund(reference: &str, order: &Value, refund: &Value) -> Outgoing {
 pub fn delivery(message_type: MessageType, reference: &str, content: &Value) -> Outgoing {
     let mut payload =
         json!({"type": message_type.as_str(), "reference": reference, "occurredAt": "2026-03-02T08:00:00.000Z"});
-    let member = if message_type == MessageType::PaymentReceived { "payment" } else { "order" };
-    payload[member] = content.clone();
+    let field = if message_type == MessageType::PaymentReceived { "payment" } else { "order" };
+    payload[field] = content.clone();
     let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
     let id = format!("msg_{}_{reference}", message_type.as_str());
     Outgoing::new(&id, &payload.to_string(), (1, now)).expect("the payload can be read")

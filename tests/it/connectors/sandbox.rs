@@ -51,18 +51,18 @@ on_both_databases! {
     async fn unknown_fault_name_is_rejected(world: World) {
         let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[]));
         connect_sandbox(&world, TENANT);
-        for (wish, named) in [(json!("lost-anwser"), "\"lost-anwser\""), (json!(true), "true")] {
+        for (parameters, named) in [(json!("lost-anwser"), "\"lost-anwser\""), (json!(true), "true")] {
             let mut body = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR"});
-            body["extensions"] = json!({"sandbox.fault": wish});
+            body["extensions"] = json!({"sandbox.fault": parameters});
             let created = shop.post("/v1/orders", named, &body).await.expect(201).json();
             relay.step().await;
-            let refused = operation(&shop, created["operationId"].as_str().expect("an id")).await;
+            let rejected = operation(&shop, created["operationId"].as_str().expect("an id")).await;
             let said = format!("unknown sandbox.fault {named}; expected one of: lost-answer, down, refuse, slow, duplicate");
-            assert_eq!((&refused["error"], &refused["erp"]["attempts"][0]["detail"]), (&json!("RefusedByErp"), &json!(said)));
+            assert_eq!((&rejected["error"], &rejected["erp"]["attempts"][0]["detail"]), (&json!("RefusedByErp"), &json!(said)));
         }
     }
 
-    /// What refuses a second one of a reference may still be at work on the first, and take it
+    /// What rejects a second one of a reference may still be at work on the first, and take it
     /// after all.
     async fn rejection_is_not_final_while_an_earlier_request_may_arrive(world: World) {
         let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[]));

@@ -92,7 +92,7 @@ async fn unique_violation_counts_as_already_delivered() {
     let again = gateway.send(&sent).await.expect("it is there");
     assert!(again.before);
     assert_eq!((tryton.sales().len(), tryton.requests("POST sale.sale")), (1, 2));
-    // A look that fails after the refusal says nothing against the order, and nothing for it.
+    // A look that fails after the rejection says nothing against the order, and nothing for it.
     tryton.script("GET sale.sale", &[Action::NotFound, Action::Cut]);
     let unsure = gateway.send(&sent).await;
     assert!(matches!(unsure, Err(Failure::NotDelivered(_))), "{unsure:?}");
@@ -166,7 +166,7 @@ async fn sale_advances_to_its_target_or_reports_why_not() {
     // A proxy says this during a deploy.
     tryton.script("POST quote", &[Action::Page(404)]);
     assert!(matches!(gateway.advance(&sent).await, Err(Failure::NotDelivered(_))));
-    // A lost answer to a button is a doubt; the next look sees how far it came.
+    // A lost answer to a button is an unknown outcome; the next look sees how far it came.
     tryton.script("POST quote", &[Action::ExecuteThenCut]);
     assert!(matches!(gateway.advance(&sent).await, Err(Failure::Unknown(_))));
     assert_eq!(gateway.advance(&sent).await, Ok(Some("S1".to_owned())));
@@ -253,8 +253,8 @@ async fn late_cancellation_is_rejected_and_payment_is_noted_once() {
     // Staff confirm it concurrently: Tryton rejects the cancellation, and the state shows why.
     gateway.send(&delivery(MessageType::OrderCreated, "web/2", &small(2))).await.expect("it is taken");
     tryton.script("POST cancel", &[Action::Reject]);
-    let refused = gateway.send(&cancel("web/2")).await;
-    assert_eq!(refused, Err(Failure::Rejected("the sale id 2 is draft in the ERP: Nein.".to_owned())));
+    let rejected = gateway.send(&cancel("web/2")).await;
+    assert_eq!(rejected, Err(Failure::Rejected("the sale id 2 is draft in the ERP: Nein.".to_owned())));
     // A page before Tryton says "not found" of a sale that is there.
     tryton.script("POST cancel", &[Action::Page(404)]);
     assert!(matches!(gateway.send(&cancel("web/2")).await, Err(Failure::NotDelivered(_))));

@@ -212,9 +212,9 @@ fn restore_keeps_the_old_database_and_rejects_invalid_backups() {
 
     let broken = home.path().join("broken");
     std::fs::write(&broken, "this is no database, however long the text may be").expect("the directory is writable");
-    let refused = run(&["restore", broken.to_str().expect("the name is ASCII")]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("not a valid backup"), "{refused:?}");
-    assert_eq!(database.count("tenants"), 1, "a refused copy changes nothing");
+    let rejected = run(&["restore", broken.to_str().expect("the name is ASCII")]);
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("not a valid backup"), "{rejected:?}");
+    assert_eq!(database.count("tenants"), 1, "a rejected copy changes nothing");
     assert!(!Path::new(&format!("{}.restoring", database.url().trim_start_matches("sqlite://"))).exists());
 }
 
@@ -282,8 +282,8 @@ fn a_database_that_is_being_served_is_not_replaced() {
     let file = file.to_str().expect("the name is ASCII");
     text(&process::run(database.url(), &["backup", file], &[]));
     let _serving = process::Process::serve(database.url(), &[]);
-    let refused = process::run(database.url(), &["restore", file], &[]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("another process serves"), "{refused:?}");
+    let rejected = process::run(database.url(), &["restore", file], &[]);
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("another process serves"), "{rejected:?}");
 }
 
 on_postgres! {

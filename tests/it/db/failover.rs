@@ -29,7 +29,7 @@ const RECOVERY: Duration = Duration::from_mins(1);
 const AS_STANDBY: &str = "touch data/standby.signal; chmod a+rw data/standby.signal";
 
 /// The service on a dedicated server, logged in as the role `shop`, and an API client.
-struct Scene {
+struct Fixture {
     server: Cluster,
     shop: Caller,
 }
@@ -72,15 +72,15 @@ async fn execute(pool: &Pool, statement: &'static str) -> Result<(), DbError> {
     pool.run(move |db| Ok(on_db!(db, conn => conn.batch_execute(statement))?)).await
 }
 
-impl Scene {
+impl Fixture {
     /// `url_suffix` is the part of `DATABASE_URL` after the address of `server`.
     async fn start(world: &World, server: Cluster, url_suffix: &str) -> Self {
         let url = format!("postgres://shop@{}{url_suffix}", create_database(&server));
         world.restart(&[("DATABASE_URL", &url), ("ORDERS_POOL_SIZE", "3"), ("ORDERS_POOL_TIMEOUT", "500ms")]).await;
         let key = issue_api_key(&Database::guest(&server.url("orders")), TENANT, CLIENT, SCOPES);
-        let scene = Self { server, shop: Caller::new(world.address(), Some(key)) };
-        scene.recovers("the service has started").await;
-        scene
+        let fixture = Self { server, shop: Caller::new(world.address(), Some(key)) };
+        fixture.recovers("the service has started").await;
+        fixture
     }
 
     /// Sends three orders concurrently, with keys derived from `name`, and returns their statuses.
@@ -170,75 +170,75 @@ on_postgres! {
             fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("the file exists");
         };
         write_password("first");
-        let scene = Scene::start(&world, Cluster::alone(), &format!("/orders?passfile={}", file.display())).await;
+        let fixture = Fixture::start(&world, Cluster::alone(), &format!("/orders?passfile={}", file.display())).await;
 
-        scene.server.execute("ALTER ROLE shop PASSWORD 'second'");
-        scene.disconnect("the password has changed").await;
+        fixture.server.execute("ALTER ROLE shop PASSWORD 'second'");
+        fixture.disconnect("the password has changed").await;
         write_password("second");
-        scene.recovers("the new password is in the file").await;
+        fixture.recovers("the new password is in the file").await;
 
-        scene.server.execute("ALTER ROLE shop CONNECTION LIMIT 0");
-        scene.disconnect("the connection limit is reached").await;
-        scene.server.execute("ALTER ROLE shop CONNECTION LIMIT -1");
-        scene.recovers("the connection limit is lifted").await;
+        fixture.server.execute("ALTER ROLE shop CONNECTION LIMIT 0");
+        fixture.disconnect("the connection limit is reached").await;
+        fixture.server.execute("ALTER ROLE shop CONNECTION LIMIT -1");
+        fixture.recovers("the connection limit is lifted").await;
 
-        let frozen = scene.server.freeze();
-        assert!(!scene.is_ready().await);
+        let frozen = fixture.server.freeze();
+        assert!(!fixture.is_ready().await);
         drop(frozen);
-        scene.recovers("the server has resumed").await;
+        fixture.recovers("the server has resumed").await;
     }
 
     /// A demoted primary keeps its sessions, read-only. New connections reach the new primary.
     async fn connections_that_became_read_only_are_replaced(world: World) {
-        let scene = Scene::start(&world, Cluster::alone(), "/orders?password=first").await;
+        let fixture = Fixture::start(&world, Cluster::alone(), "/orders?password=first").await;
         // The first setting applies to new sessions only.
-        scene.server.execute("ALTER DATABASE orders SET default_transaction_read_only = off");
-        scene.server.execute("ALTER SYSTEM SET default_transaction_read_only = on");
-        scene.server.execute("SELECT pg_reload_conf()");
-        until(RECOVERY, "the server has reloaded", || scene.server.administer("COMMENT ON ROLE shop IS ''").is_err());
-        scene.recovers("new connections can write").await;
+        fixture.server.execute("ALTER DATABASE orders SET default_transaction_read_only = off");
+        fixture.server.execute("ALTER SYSTEM SET default_transaction_read_only = on");
+        fixture.server.execute("SELECT pg_reload_conf()");
+        until(RECOVERY, "the server has reloaded", || fixture.server.administer("COMMENT ON ROLE shop IS ''").is_err());
+        fixture.recovers("new connections can write").await;
     }
 
     async fn the_service_is_not_ready_while_commits_wait_for_a_standby(world: World) {
         let url_suffix = "/orders?password=first&options=-csynchronous_commit%3Don";
-        let scene = Scene::start(&world, Cluster::alone(), url_suffix).await;
+        let fixture = Fixture::start(&world, Cluster::alone(), url_suffix).await;
         let set_standby = |name: &str| {
-            scene.server.execute(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
-            scene.server.execute("SELECT pg_reload_conf()");
+            fixture.server.execute(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
+            fixture.server.execute("SELECT pg_reload_conf()");
         };
-        let waiting = || Database::guest(&scene.server.url("orders")).rows(
+        let waiting = || Database::guest(&fixture.server.url("orders")).rows(
             "SELECT DISTINCT pid FROM pg_stat_activity JOIN pg_locks USING (pid) \
              WHERE wait_event = 'SyncRep' AND relation = 'claims'::regclass",
         );
         set_standby("down");
-        let is_blocked = async || (!scene.is_ready().await && !waiting().is_empty()).then_some(());
+        let is_blocked = async || (!fixture.is_ready().await && !waiting().is_empty()).then_some(());
         eventually(RECOVERY, "a blocked commit", is_blocked).await;
         for _ in 0..4 {
-            assert!(!scene.is_ready().await);
+            assert!(!fixture.is_ready().await);
         }
         assert!(waiting().len() < 3, "readiness checks leave a connection for reads");
         set_standby("");
-        scene.recovers("commits no longer wait").await;
+        fixture.recovers("commits no longer wait").await;
     }
 
     /// Otherwise a known order would look new, and its refund would be lost.
     async fn a_row_security_policy_causes_an_outage_instead_of_hiding_orders(world: World) {
-        let scene = Scene::start(&world, Cluster::alone(), "/orders?password=first").await;
-        let rows = Database::guest(&scene.server.url("orders"));
+        let fixture = Fixture::start(&world, Cluster::alone(), "/orders?password=first").await;
+        let rows = Database::guest(&fixture.server.url("orders"));
         rows.execute("ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
-        assert_eq!((scene.shop.get("/v1/orders").await.status.as_u16(), scene.is_ready().await), (503, false));
+        assert_eq!((fixture.shop.get("/v1/orders").await.status.as_u16(), fixture.is_ready().await), (503, false));
         rows.execute("ALTER TABLE orders NO FORCE ROW LEVEL SECURITY");
-        scene.recovers("the policy applies to other roles only").await;
+        fixture.recovers("the policy applies to other roles only").await;
     }
 
     /// The default search path starts with a schema named after the role.
     async fn a_new_schema_earlier_in_the_search_path_hides_no_order(world: World) {
-        let scene = Scene::start(&world, Cluster::alone(), "/orders?password=first").await;
-        let rows = Database::guest(&scene.server.url("orders"));
-        let url = format!("postgres://shop:first@{}/orders", address_of(&scene.server));
+        let fixture = Fixture::start(&world, Cluster::alone(), "/orders?password=first").await;
+        let rows = Database::guest(&fixture.server.url("orders"));
+        let url = format!("postgres://shop:first@{}/orders", address_of(&fixture.server));
         let migrate = |query: &str| migrate(&config(&format!("{url}{query}"), &[]).database);
         rows.execute("CREATE SCHEMA AUTHORIZATION shop");
-        scene.recovers("the role has a schema").await;
+        fixture.recovers("the role has a schema").await;
 
         rows.execute("DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'; DROP INDEX orders_changed");
         assert_eq!(migrate("").expect("it finds its tables"), ["20261225000031"]);
@@ -248,12 +248,12 @@ on_postgres! {
             "ALTER ROLE shop SET search_path = shop; \
              ALTER TABLE order_names OWNER TO postgres; GRANT ALL ON order_names TO shop",
         );
-        scene.disconnect("the search path lacks the schema").await;
+        fixture.disconnect("the search path lacks the schema").await;
         assert!(migrate("").expect_err("new tables would hide ours").to_string().contains("schema public"));
 
         rows.execute("ALTER ROLE shop RESET search_path; CREATE SCHEMA second AUTHORIZATION shop");
         assert!(!migrate("?options=-csearch_path%3Dsecond").expect("a second installation").is_empty());
-        scene.recovers("the search path is restored").await;
+        fixture.recovers("the search path is restored").await;
     }
 
     async fn the_service_is_not_ready_while_full_size_packets_are_lost(world: World) {
@@ -316,14 +316,14 @@ on_postgres! {
         migrate(&config(&format!("postgres://shop:first@{address}/orders"), &[]).database).expect("it is empty");
         let rows = Database::guest(&successor.url("orders"));
         let key = issue_api_key(&rows, TENANT, CLIENT, SCOPES);
-        let scene = Scene::start(&world, Cluster::alone(), &format!(",{address}/orders?password=first")).await;
+        let fixture = Fixture::start(&world, Cluster::alone(), &format!(",{address}/orders?password=first")).await;
 
-        let _frozen = scene.server.freeze();
-        let statuses = tokio::time::timeout(RECOVERY, scene.orders("hung")).await;
+        let _frozen = fixture.server.freeze();
+        let statuses = tokio::time::timeout(RECOVERY, fixture.orders("hung")).await;
         assert!(statuses.is_ok_and(|statuses| statuses.contains(&503)), "no request waits for the old server");
         // The client retries the same keys, whose first transactions still hang.
-        let scene = Scene { shop: scene.shop.with_api_key(Some(key)), ..scene };
-        scene.recovers("hung").await;
+        let fixture = Fixture { shop: fixture.shop.with_api_key(Some(key)), ..fixture };
+        fixture.recovers("hung").await;
         assert_eq!(Tally::of(&rows), Tally::orders(3));
     }
 }

@@ -108,8 +108,8 @@ on_both_databases! {
         world.restart(&[("ORDERS_RATE_LIMIT", "3")]).await;
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let asked = join_all((0..30).map(|_| desk_request(&browser, Method::GET, "/desk/orders", &cookie, &[]))).await;
-        let refused: Vec<&Response> = asked.iter().filter(|answer| answer.status == 429).collect();
-        assert!(refused.len() >= 20 && refused[0].header("retry-after") == Some("1"), "{} of 30", refused.len());
+        let rejected: Vec<&Response> = asked.iter().filter(|answer| answer.status == 429).collect();
+        assert!(rejected.len() >= 20 && rejected[0].header("retry-after") == Some("1"), "{} of 30", rejected.len());
 
         let person = world.caller(TENANT, "eva", VIEW_SCOPES);
         let form = [("key", person.api_key().expect("it was just made"))];

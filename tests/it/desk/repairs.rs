@@ -15,20 +15,20 @@ use order_service::store::connection::{Connection, Destination};
 const ALL_SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
 
 /// An operator who is signed in.
-pub struct Clerk {
+pub struct Operator {
     browser: Caller,
     cookie: String,
 }
 
-impl Clerk {
+impl Operator {
     /// One who may do everything.
-    pub async fn new(world: &World) -> Clerk {
-        Clerk::with(world, ALL_SCOPES).await
+    pub async fn new(world: &World) -> Operator {
+        Operator::with(world, ALL_SCOPES).await
     }
 
-    async fn with(world: &World, scopes: &[&str]) -> Clerk {
+    async fn with(world: &World, scopes: &[&str]) -> Operator {
         let (browser, cookie) = signed_in(world, scopes).await;
-        Clerk { browser, cookie }
+        Operator { browser, cookie }
     }
 
     pub async fn page(&self, path: &str) -> String {
@@ -79,24 +79,24 @@ on_both_databases! {
         ]);
         let order_id = buy(&shop, "1", &items).await;
         let other = buy(&shop, "2", &json!([{"sku": "NOPE", "qty": 1}])).await;
-        let clerk = Clerk::new(&world).await;
+        let operator = Operator::new(&world).await;
 
         let mut mapped = Vec::new();
         for _ in 0..3 {
             // The open choice of a tax is a conflict, after which a rejection is final only later.
             end_settle_window(&world);
             relay.drain(&world).await;
-            let page = clerk.page(&format!("/desk/orders/{order_id}")).await;
+            let page = operator.page(&format!("/desk/orders/{order_id}")).await;
             assert!(page.contains("A retry is safe, and will succeed once"), "{page}");
             let link = page.split('"').find(|part| part.starts_with("/desk/mappings/edit"));
             let link = link.unwrap_or_else(|| panic!("no mapping is offered: {page}"));
-            let form = clerk.page(link).await;
+            let form = operator.page(link).await;
             assert!(form.contains("Save and resend 1 order<"), "{form}");
             let source = values(&form, "source")[0];
             let target = match source { "sku:TEE/old" => "TEE", "line:fee" => "SHIP", _ => "21" };
             assert!(values(&form, "target").contains(&target), "{form}");
             for _double_click in 0..2 {
-                clerk.post("/desk/mappings", &[("source", source), ("target", target), ("key", source)]).await.expect(303);
+                operator.post("/desk/mappings", &[("source", source), ("target", target), ("key", source)]).await.expect(303);
             }
             mapped.push(source.to_owned());
         }
@@ -111,13 +111,13 @@ on_both_databases! {
         buy(&shop, "3", &items).await;
         relay.drain(&world).await;
         assert_eq!(odoo.with(|odoo| odoo.orders.len()), 2);
-        clerk.post("/desk/mappings", &[("source", "sku:TEE/old")]).await.expect(303);
-        assert_eq!(values(&clerk.page("/desk/mappings").await, "source"), ["line:fee", "tax:21"]);
-        let log = clerk.page("/desk/journal").await;
+        operator.post("/desk/mappings", &[("source", "sku:TEE/old")]).await.expect(303);
+        assert_eq!(values(&operator.page("/desk/mappings").await, "source"), ["line:fee", "tax:21"]);
+        let log = operator.page("/desk/journal").await;
         assert!(log.contains("SKU TEE/old") && log.contains("mapped to TEE") && log.contains("mapping removed"), "{log}");
 
         let path = format!("/desk/orders/{order_id}/erp");
-        let link = desk_request(&clerk.browser, Method::GET, &path, &clerk.cookie, &[]).await.expect(303);
+        let link = desk_request(&operator.browser, Method::GET, &path, &operator.cookie, &[]).await.expect(303);
         assert_eq!(link.header("location"), Some(format!("{}odoo/sale.order/1", odoo.url()).as_str()));
     }
 
@@ -127,24 +127,24 @@ on_both_databases! {
         erp.script(&[Step::Reject("no such city")]);
         let (order_id, _) = create(&shop, "1").await;
         relay.drain(&world).await;
-        let (clerk, path) = (Clerk::new(&world).await, format!("/desk/orders/{order_id}/address"));
-        let page = clerk.page(&path).await;
+        let (operator, path) = (Operator::new(&world).await, format!("/desk/orders/{order_id}/address"));
+        let page = operator.page(&path).await;
         let version = values(&page, "version")[0];
         let form = |country, version| [("kind", "shipping"), ("city", "Köln"), ("lines", "Dom 1\r\n"), ("country", country), ("version", version)];
 
         for (country, version, status, words) in [("Germany", version, 400, "country"), ("de", "77", 412, "has changed meanwhile")] {
-            let page = clerk.post(&path, &form(country, version)).await.expect(status).text();
+            let page = operator.post(&path, &form(country, version)).await.expect(status).text();
             let error = page.split(r#"class="notice bad""#).nth(1).and_then(|rest| rest.split("</p>").next());
             assert!(error.is_some_and(|error| error.contains(words)) && values(&page, "city") == ["Köln"], "{page}");
         }
         assert_eq!(world.count("interventions"), 0);
 
-        clerk.post(&path, &form("de", version)).await.expect(303);
+        operator.post(&path, &form("de", version)).await.expect(303);
         relay.drain(&world).await;
         let sent: Value = serde_json::from_str(&erp.requests("POST")[1].body).expect("it is JSON");
         assert_eq!(sent["order"]["shippingAddress"], json!({"lines": ["Dom 1"], "city": "Köln", "country": "DE"}));
         assert_eq!((erp.orders().len(), decisions(&world)), (1, vec!["correct address".to_owned()]));
-        assert!(!clerk.page(&format!("/desk/orders/{order_id}")).await.contains("/address"), "a webhook ERP takes no changes");
+        assert!(!operator.page(&format!("/desk/orders/{order_id}")).await.contains("/address"), "a webhook ERP takes no changes");
     }
 
     async fn an_unsafe_retry_needs_a_confirmation_and_a_reason(world: World) {
@@ -153,22 +153,22 @@ on_both_databases! {
         erp.script(&[Step::Cut]);
         let (order_id, operation_id) = create(&shop, "1").await;
         relay.drain(&world).await;
-        let clerk = Clerk::new(&world).await;
-        let page = clerk.page(&format!("/desk/orders/{order_id}")).await;
+        let operator = Operator::new(&world).await;
+        let page = operator.page(&format!("/desk/orders/{order_id}")).await;
         assert!(!page.contains("/address"), "the ERP may have the order");
         let (since, confirmed, reason) = (("since", values(&page, "since")[0]), ("confirmed", "yes"), ("reason", "checked"));
         let retry = format!("/desk/operations/{operation_id}/retry");
         for form in [&[since][..], &[since, confirmed], &[since, reason], &[confirmed, reason]] {
-            clerk.post(&retry, form).await.expect(400);
+            operator.post(&retry, form).await.expect(400);
         }
-        let issues = clerk.page("/desk/stuck").await;
+        let issues = operator.page("/desk/stuck").await;
         for action in ["retry", "close"] {
             let form = [("action", action), ("issue", values(&issues, "issue")[0]), confirmed, reason];
-            let response = clerk.post("/desk/stuck/apply", &form).await.expect(303);
+            let response = operator.post("/desk/stuck/apply", &form).await.expect(303);
             assert_eq!(response.header("location"), Some("/desk/stuck?done=partly"));
         }
         assert_eq!(world.count("interventions"), 0);
-        clerk.post(&retry, &[since, confirmed, reason]).await.expect(303);
+        operator.post(&retry, &[since, confirmed, reason]).await.expect(303);
         assert_eq!(decisions(&world), ["retry"]);
     }
 
@@ -180,16 +180,16 @@ on_both_databases! {
             create(&shop, number).await;
             relay.drain(&world).await;
         }
-        let clerk = Clerk::new(&world).await;
-        assert_eq!(clerk.page("/desk/orders").await.matches("Needs attention").count(), 3);
-        let page = clerk.page("/desk/stuck").await;
+        let operator = Operator::new(&world).await;
+        assert_eq!(operator.page("/desk/orders").await.matches("Needs attention").count(), 3);
+        let page = operator.page("/desk/stuck").await;
         let tokens = values(&page, "issue");
         let form = [("action", "close"), ("issue", tokens[0]), ("issue", tokens[2])];
-        assert!(clerk.post("/desk/stuck", &form).await.expect(200).text().contains("Close 2 issues?"));
-        clerk.post("/desk/stuck/apply", &form).await.expect(400);
-        clerk.post("/desk/stuck/apply", &[&form[..], &[("reason", "test orders")]].concat()).await.expect(303);
-        assert_eq!(values(&clerk.page("/desk/stuck").await, "issue"), [tokens[1]]);
-        assert_eq!(clerk.page("/desk/orders").await.matches("Needs attention").count(), 1);
+        assert!(operator.post("/desk/stuck", &form).await.expect(200).text().contains("Close 2 issues?"));
+        operator.post("/desk/stuck/apply", &form).await.expect(400);
+        operator.post("/desk/stuck/apply", &[&form[..], &[("reason", "test orders")]].concat()).await.expect(303);
+        assert_eq!(values(&operator.page("/desk/stuck").await, "issue"), [tokens[1]]);
+        assert_eq!(operator.page("/desk/orders").await.matches("Needs attention").count(), 1);
     }
 
     async fn a_payment_is_closed_only_together_with_its_order(world: World) {
@@ -200,34 +200,34 @@ on_both_databases! {
         let payment = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "method": "card"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         relay.drain(&world).await;
-        let clerk = Clerk::new(&world).await;
-        let page = clerk.page("/desk/stuck").await;
+        let operator = Operator::new(&world).await;
+        let page = operator.page("/desk/stuck").await;
         let tokens = values(&page, "issue");
         for (selected, left) in [(&tokens[1..], 2), (&tokens[..], 0)] {
             let issues = selected.iter().map(|token| ("issue", *token));
             let form: Vec<_> = issues.chain([("action", "close"), ("reason", "a test")]).collect();
-            clerk.post("/desk/stuck/apply", &form).await.expect(303);
-            assert_eq!(values(&clerk.page("/desk/stuck").await, "issue").len(), left);
+            operator.post("/desk/stuck/apply", &form).await.expect(303);
+            assert_eq!(values(&operator.page("/desk/stuck").await, "issue").len(), left);
         }
     }
 
     async fn a_paused_erp_gets_nothing_until_it_is_resumed(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
-        let clerk = Clerk::new(&world).await;
-        assert!(clerk.page("/desk").await.contains("Nothing needs attention"), "the unused mail server is no warning");
-        clerk.pause("erp", "true").await;
+        let operator = Operator::new(&world).await;
+        assert!(operator.page("/desk").await.contains("Nothing needs attention"), "the unused mail server is no warning");
+        operator.pause("erp", "true").await;
         let (order_id, _) = create(&shop, "1").await;
         // New settings do not end the pause.
         support::relay::connect(&world, TENANT, &erp, "hold");
         support::relay::make_due(&world);
         assert_eq!((relay.step().await, erp.requests("POST").len()), (0, 0));
-        assert!(clerk.page(&format!("/desk/orders/{order_id}")).await.contains("The ERP connection is paused"));
-        assert!(clerk.page("/desk").await.contains("A connection is paused"));
-        clerk.pause("erp", "false").await;
+        assert!(operator.page(&format!("/desk/orders/{order_id}")).await.contains("The ERP connection is paused"));
+        assert!(operator.page("/desk").await.contains("A connection is paused"));
+        operator.pause("erp", "false").await;
         assert_eq!((relay.step().await, erp.orders().len()), (1, 1));
         assert_eq!(decisions(&world), ["pause", "resume"]);
-        clerk.post("/desk/connections/pause", &[("connection", "mail"), ("paused", "true")]).await.expect(400);
+        operator.post("/desk/connections/pause", &[("connection", "mail"), ("paused", "true")]).await.expect(400);
     }
 
     async fn a_connection_test_reports_the_remote_error(world: World) {
@@ -236,7 +236,7 @@ on_both_databases! {
         connect_odoo(&world, &odoo, OPTIONS);
         for (key, words) in [(SECRET.1, "ERP: the test passed."), ("wrong", "ERP: the test failed.")] {
             world.restart(&[FAST[0], (SECRET.0, key)]).await;
-            let page = Clerk::new(&world).await.post("/desk/connections", &[("connection", "erp")]).await.expect(200).text();
+            let page = Operator::new(&world).await.post("/desk/connections", &[("connection", "erp")]).await.expect(200).text();
             assert!(page.contains(words) && !page.contains(SECRET.1), "{page}");
         }
     }
@@ -252,17 +252,17 @@ on_both_databases! {
         let payment = json!({"orderId": order_id, "amount": "100", "currency": "EUR", "method": "card", "reference": "pi_1"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         relay.drain(&world).await;
-        let (clerk, path) = (Clerk::new(&world).await, format!("/desk/orders/{}", order_id.as_str().expect("an id")));
-        assert!(clerk.page(&path).await.contains("Cancel the order"));
+        let (operator, path) = (Operator::new(&world).await, format!("/desk/orders/{}", order_id.as_str().expect("an id")));
+        assert!(operator.page(&path).await.contains("Cancel the order"));
 
         let parcel = json!({"orderId": order_id, "externalShipmentId": "WH/1", "trackingNumber": "JD01"});
         world.caller(TENANT, "erp", &["shipments:write"]).post("/v1/shipments", "s", &parcel).await.expect(201);
-        let page = clerk.page(&path).await;
+        let page = operator.page(&path).await;
         for words in ["Tax</dt><dd>19.00 EUR", "Total</dt><dd>119.00 EUR", "Outstanding</dt><dd>19.00 EUR", "card, pi_1", "2 × ABC", "JD01"] {
             assert!(page.contains(words), "{words} is not in {page}");
         }
         assert!(!page.contains("Cancel the order"));
-        let list = clerk.page("/desk/orders").await;
+        let list = operator.page("/desk/orders").await;
         assert!(list.contains(">Partly paid<") && list.contains(">Shipped<"), "{list}");
     }
 
@@ -273,18 +273,18 @@ on_both_databases! {
                SELECT tenant_id, 'dlv_1', 'web', '7', 'order_changed', '',
                '{"changes":[{"field":"quantity","line":"Mug","old":"2","new":"3"}]}', 'open', created_at, created_at FROM tenants"#,
         );
-        let clerk = Clerk::new(&world).await;
+        let operator = Operator::new(&world).await;
         for path in ["/desk/stuck", &format!("/desk/orders/{order_id}")] {
-            let page = clerk.page(path).await;
+            let page = operator.page(path).await;
             assert!(page.contains("Quantity of Mug</th><td><del>2</del></td><td><ins>3</ins>"), "{page}");
         }
-        assert!(clerk.page("/desk/orders").await.contains("Needs attention"));
-        clerk.post("/desk/deliveries/dlv_1/resolve", &[("outcome", "take")]).await.expect(400);
+        assert!(operator.page("/desk/orders").await.contains("Needs attention"));
+        operator.post("/desk/deliveries/dlv_1/resolve", &[("outcome", "take")]).await.expect(400);
     }
 
     async fn each_repair_needs_its_scope(world: World) {
         let (order_id, operation_id) = create(&world.shop(), "1").await;
-        let guest = Clerk::with(&world, VIEW_SCOPES).await;
+        let guest = Operator::with(&world, VIEW_SCOPES).await;
         let form = [("source", "sku:A"), ("target", "B"), ("connection", "erp"), ("action", "retry"), ("kind", "shipping"), ("version", "1")];
         for path in [
             "/desk/mappings", "/desk/connections", "/desk/connections/pause", "/desk/stuck", "/desk/stuck/apply",

@@ -82,11 +82,11 @@ on_postgres! {
         world.restart(&[("ORDERS_WAIT_LIMIT", "1s")]).await;
         let shop = world.shop();
         let holder = OpenTransaction::claims(world.database(), CREATE, "held");
-        for (wished, applied) in [(0, "wait=0"), (1, "wait=1"), (60, "wait=1")] {
-            let answer = post_held(&shop, Some(wished)).await;
+        for (requested, applied) in [(0, "wait=0"), (1, "wait=1"), (60, "wait=1")] {
+            let answer = post_held(&shop, Some(requested)).await;
             is_in_progress(&answer);
             let request = shop.command(Method::POST, "/v1/orders", "held", &smallest());
-            let accepted = send(request.header("Prefer", format!("respond-async, wait={wished}"))).await.expect(202);
+            let accepted = send(request.header("Prefer", format!("respond-async, wait={requested}"))).await.expect(202);
             assert_eq!(accepted.header("preference-applied"), Some(format!("{applied}, respond-async").as_str()));
         }
         holder.roll_back();
@@ -171,8 +171,8 @@ on_postgres! {
             assert_eq!(post_held(&revoked, None).await.expect(401).error(), "Unauthenticated");
             world.database().execute("UPDATE api_keys SET scopes = 'orders:read'");
             caches_expire().await;
-            let refused = post_held(&shop, None).await.expect(403);
-            assert!(refused.error() == "Forbidden" && !refused.text().contains("op_"), "{}", refused.text());
+            let rejected = post_held(&shop, None).await.expect(403);
+            assert!(rejected.error() == "Forbidden" && !rejected.text().contains("op_"), "{}", rejected.text());
             holder.roll_back();
             first.await.expect("the request ends");
         }
@@ -242,8 +242,8 @@ on_postgres! {
             until_waiting(world.database(), 1).await;
             if commits {
                 holder.commit();
-                let refused = waiter.await.expect("the request ends").expect(409);
-                assert_eq!((refused.error().as_str(), &refused.json()["orderId"]), ("DuplicateOrder", &json!("holder-N1")));
+                let rejected = waiter.await.expect("the request ends").expect(409);
+                assert_eq!((rejected.error().as_str(), &rejected.json()["orderId"]), ("DuplicateOrder", &json!("holder-N1")));
             } else {
                 holder.roll_back();
                 waiter.await.expect("the request ends").expect(201);

@@ -63,15 +63,15 @@ on_both_databases! {
             let order = with(&json!({"channel": "web", "externalOrderId": format!("N{round}")}));
             let (webhook, storefront) = (format!("webhook-{round}"), format!("storefront-{round}"));
             let answers = join_all([&webhook, &storefront].map(|key| shop.post("/v1/orders", key, &order))).await;
-            let (made, refused) = match (answers[0].status.as_u16(), answers[1].status.as_u16()) {
+            let (made, rejected) = match (answers[0].status.as_u16(), answers[1].status.as_u16()) {
                 (201, 409) => (&answers[0], &answers[1]),
                 (409, 201) => (&answers[1], &answers[0]),
                 other => panic!("{other:?}: {} {}", answers[0].text(), answers[1].text()),
             };
             let order_id = &made.json()["orderId"];
-            assert_eq!(refused.error(), "DuplicateOrder");
-            assert_eq!(&refused.json()["orderId"], order_id);
-            let link = refused.json()["links"]["order"].as_str().expect("there is a link to the order").to_owned();
+            assert_eq!(rejected.error(), "DuplicateOrder");
+            assert_eq!(&rejected.json()["orderId"], order_id);
+            let link = rejected.json()["links"]["order"].as_str().expect("there is a link to the order").to_owned();
             assert_eq!(&shop.get(&link).await.expect(200).json()["orderId"], order_id);
         }
         assert_eq!(Tally::of(world.database()), Tally::orders(10) + Tally::responses(10));

@@ -169,7 +169,7 @@ on_both_databases! {
 
     async fn a_conflict_names_the_fields_that_differ(world: World) {
         let shop = world.shop();
-        let order = |members: &str| format!(r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":2}}]{members}}}"#);
+        let order = |fields: &str| format!(r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":2}}]{fields}}}"#);
         let lines = |first: &str, second: &str| {
             format!(r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"{first}","qty":1}},{{"sku":"{second}","qty":1}}]}}"#)
         };

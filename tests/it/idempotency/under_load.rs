@@ -34,7 +34,7 @@ use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_datab
 type Answer = (u16, Value);
 
 /// The service without its sockets, on a database of its own.
-struct Inside {
+struct Fixture {
     database: Database,
     api_key: String,
     state: web::Data<AppState>,
@@ -44,7 +44,7 @@ struct Inside {
     watching: rt::task::JoinHandle<()>,
 }
 
-impl Inside {
+impl Fixture {
     async fn open(dialect: Dialect, settings: &[(&str, &str)]) -> Self {
         let database = Database::migrated(dialect);
         let config = config(database.url(), settings);
@@ -102,7 +102,7 @@ impl Inside {
     }
 }
 
-impl Drop for Inside {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.watching.abort();
     }
@@ -111,18 +111,18 @@ impl Drop for Inside {
 on_both_databases! {
     async fn two_hundred_retries_of_one_key_block_no_other_key(world: World) {
         let settings = [("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s"), ("ORDERS_WAIT_LIMIT", "60s")];
-        let inside = Inside::open(world.dialect(), &settings).await;
+        let fixture = Fixture::open(world.dialect(), &settings).await;
         // Only PostgreSQL lets the test hold the key until the others are through.
         let holder = (world.dialect() == Dialect::Postgres)
-            .then(|| OpenTransaction::claims(&inside.database, "orders.create", "held"));
-        let retries = join_all((0..200).map(|_| inside.post("held")));
+            .then(|| OpenTransaction::claims(&fixture.database, "orders.create", "held"));
+        let retries = join_all((0..200).map(|_| fixture.post("held")));
         let others = async {
             if holder.is_some() {
-                until_waiting(&inside.database, 1).await;
+                until_waiting(&fixture.database, 1).await;
             }
-            let others = join_all((0..50).map(|number| inside.post(&format!("free-{number}")))).await;
+            let others = join_all((0..50).map(|number| fixture.post(&format!("free-{number}")))).await;
             if let Some(holder) = holder {
-                assert_eq!(Tally::of(&inside.database), Tally::orders(50));
+                assert_eq!(Tally::of(&fixture.database), Tally::orders(50));
                 holder.roll_back();
             }
             others
@@ -131,14 +131,14 @@ on_both_databases! {
         assert!(others.iter().all(|(status, _)| *status == 201), "{others:?}");
         assert_eq!(retries[0].0, 201, "{:?}", retries[0]);
         assert!(retries.iter().all(|answer| answer == &retries[0]));
-        assert_eq!(Tally::of(&inside.database), Tally::orders(51));
+        assert_eq!(Tally::of(&fixture.database), Tally::orders(51));
     }
 
     async fn a_long_poll_holds_no_database_connection(world: World) {
         let settings = [("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "60s")];
-        let inside = Inside::open(world.dialect(), &settings).await;
-        let (_, made) = inside.post("watched").await;
-        inside.database.execute(
+        let fixture = Fixture::open(world.dialect(), &settings).await;
+        let (_, made) = fixture.post("watched").await;
+        fixture.database.execute(
             "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL",
         );
         let path = made["links"]["operation"].as_str().expect("a path").to_owned();
@@ -147,18 +147,18 @@ on_both_databases! {
         for _ in 0..3 {
             for _ in 0..100 {
                 let request = TestRequest::get().uri(&path).insert_header(("Prefer", "wait=60"));
-                polls.push(rt::spawn((inside.call)(inside.with_api_key(request))));
+                polls.push(rt::spawn((fixture.call)(fixture.with_api_key(request))));
             }
             rt::task::yield_now().await;
-            assert_eq!((inside.call)(inside.with_api_key(TestRequest::get().uri(&path))).await.0, 200);
+            assert_eq!((fixture.call)(fixture.with_api_key(TestRequest::get().uri(&path))).await.0, 200);
         }
         let waiting = join_all(polls.into_iter().map(|poll| poll.map(|answer| answer.expect("it does not panic"))));
         let others = async {
             for number in 0..20 {
-                let (status, body) = inside.post(&format!("free-{number}")).await;
+                let (status, body) = fixture.post(&format!("free-{number}")).await;
                 assert_eq!(status, 201, "{body}");
             }
-            inside.database.execute(
+            fixture.database.execute(
                 "UPDATE operations SET status = 'succeeded', completed_at = '2099-01-01 00:00:00', \
                  updated_at = '2099-01-01 00:00:00' WHERE status = 'processing'",
             );
@@ -167,7 +167,7 @@ on_both_databases! {
         for (status, operation) in answers {
             assert_eq!((status, &operation["status"]), (200, &json!("succeeded")), "{operation}");
         }
-        assert_eq!(Tally::of(&inside.database), Tally::orders(21));
+        assert_eq!(Tally::of(&fixture.database), Tally::orders(21));
     }
 }
 
@@ -180,41 +180,41 @@ fn lock_table(database: &Database, table: &str) -> PgConnection {
 
 on_both_databases! {
     async fn a_tenant_at_its_request_cap_gets_429_and_another_is_served(world: World) {
-        let inside = Inside::open(world.dialect(), &[]).await;
-        let limits = inside.state.service.limits.of(TENANT);
+        let fixture = Fixture::open(world.dialect(), &[]).await;
+        let limits = fixture.state.service.limits.of(TENANT);
         let in_flight: Vec<_> = (0..MAX_REQUESTS).map(|_| limits.request().expect("within the cap")).collect();
-        let (status, problem) = inside.post("one").await;
+        let (status, problem) = fixture.post("one").await;
         assert_eq!((status, &problem["error"], &problem["retry"]["sameKey"]), (429, &json!("RateLimited"), &json!(true)));
-        assert_eq!(inside.post_as_other_tenant("one").await.0, 201);
+        assert_eq!(fixture.post_as_other_tenant("one").await.0, 201);
         drop(in_flight);
-        assert_eq!(inside.post("one").await.0, 201);
-        assert_eq!(Tally::of(&inside.database), Tally::orders(2));
+        assert_eq!(fixture.post("one").await.0, 201);
+        assert_eq!(Tally::of(&fixture.database), Tally::orders(2));
     }
 
     async fn a_tenant_without_a_database_slot_gets_503_and_another_is_served(world: World) {
-        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "2s")]).await;
-        let slot = inside.state.service.limits.of(TENANT).database_slot().await.expect("it is free");
-        let read = (inside.call)(inside.with_api_key(TestRequest::get().uri("/v1/orders")));
-        let (write, read) = join(inside.post("one"), read).await;
-        assert_eq!((write.0, read.0, inside.post_as_other_tenant("one").await.0), (503, 503, 201));
+        let fixture = Fixture::open(world.dialect(), &[("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "2s")]).await;
+        let slot = fixture.state.service.limits.of(TENANT).database_slot().await.expect("it is free");
+        let read = (fixture.call)(fixture.with_api_key(TestRequest::get().uri("/v1/orders")));
+        let (write, read) = join(fixture.post("one"), read).await;
+        assert_eq!((write.0, read.0, fixture.post_as_other_tenant("one").await.0), (503, 503, 201));
         drop(slot);
-        assert_eq!(inside.post("one").await.0, 201);
+        assert_eq!(fixture.post("one").await.0, 201);
     }
 
     async fn only_large_requests_wait_for_the_memory_of_their_tenant(world: World) {
-        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_TIMEOUT", "2s")]).await;
-        let memory = inside.state.service.limits.of(TENANT).response_memory(MAX_MEMORY).expect("it is free");
-        assert_eq!((inside.post_large("large").await.0, inside.post("small").await.0), (429, 201));
+        let fixture = Fixture::open(world.dialect(), &[("ORDERS_POOL_TIMEOUT", "2s")]).await;
+        let memory = fixture.state.service.limits.of(TENANT).response_memory(MAX_MEMORY).expect("it is free");
+        assert_eq!((fixture.post_large("large").await.0, fixture.post("small").await.0), (429, 201));
         drop(memory);
-        assert_eq!(inside.post_large("large").await.0, 201);
-        assert_eq!(Tally::of(&inside.database), Tally::orders(2));
+        assert_eq!(fixture.post_large("large").await.0, 201);
+        assert_eq!(Tally::of(&fixture.database), Tally::orders(2));
     }
 
     async fn a_large_response_holds_memory_until_it_is_sent_or_dropped(world: World) {
-        let inside = Inside::open(world.dialect(), &[]).await;
-        assert_eq!(inside.post_large("large").await.0, 201);
-        let get = |path: &str| (inside.ask)(inside.with_api_key(TestRequest::get().uri(path)));
-        let limits = inside.state.service.limits.of(TENANT);
+        let fixture = Fixture::open(world.dialect(), &[]).await;
+        assert_eq!(fixture.post_large("large").await.0, 201);
+        let get = |path: &str| (fixture.ask)(fixture.with_api_key(TestRequest::get().uri(path)));
+        let limits = fixture.state.service.limits.of(TENANT);
         let _all_but_one_response = limits.response_memory(MAX_MEMORY - 60_000).expect("the request has released it");
         let unread = get("/v1/orders").await;
         assert_eq!(unread.status(), 200);
@@ -226,29 +226,29 @@ on_both_databases! {
     }
 
     async fn a_webhook_is_stored_although_its_connection_breaks(world: World) {
-        let inside = Inside::open(world.dialect(), &[SECRET]).await;
-        assert!((inside.ask)(webhook(&inside)).now_or_never().is_none());
+        let fixture = Fixture::open(world.dialect(), &[SECRET]).await;
+        assert!((fixture.ask)(webhook(&fixture)).now_or_never().is_none());
         eventually(Duration::from_mins(1), "the webhook to be stored", async || {
-            (inside.database.count("inbox_events") == 1).then_some(())
+            (fixture.database.count("inbox_events") == 1).then_some(())
         })
         .await;
     }
 
     async fn a_webhook_rejected_by_the_request_cap_makes_its_shop_due_for_a_poll(world: World) {
-        let inside = Inside::open(world.dialect(), &[SECRET]).await;
-        let webhook = webhook(&inside);
-        inside.database.execute("UPDATE shops SET next_look_at = '2100-01-01 00:00:00'");
-        let limits = inside.state.service.limits.of(TENANT);
+        let fixture = Fixture::open(world.dialect(), &[SECRET]).await;
+        let webhook = webhook(&fixture);
+        fixture.database.execute("UPDATE shops SET next_look_at = '2100-01-01 00:00:00'");
+        let limits = fixture.state.service.limits.of(TENANT);
         let _in_flight: Vec<_> = (0..MAX_REQUESTS).map(|_| limits.request().expect("within the cap")).collect();
-        assert_eq!((inside.ask)(webhook).await.status(), 429);
-        inside.state.missed.write(&inside.state.pools.writes).await.expect("the database is up");
-        assert_eq!(inside.database.count("shops WHERE next_look_at < '2099-01-01 00:00:00'"), 1);
+        assert_eq!((fixture.ask)(webhook).await.status(), 429);
+        fixture.state.missed.write(&fixture.state.pools.writes).await.expect("the database is up");
+        assert_eq!(fixture.database.count("shops WHERE next_look_at < '2099-01-01 00:00:00'"), 1);
     }
 }
 
 /// Connects a shop, and builds a signed webhook from it.
-fn webhook(inside: &Inside) -> TestRequest {
-    let mut db = Db::open(&inside.state.config.database).expect("the database opens");
+fn webhook(fixture: &Fixture) -> TestRequest {
+    let mut db = Db::open(&fixture.state.config.database).expect("the database opens");
     let woo = shop::new(&mut db, (TENANT, "woo"), "woocommerce", SECRET.0).expect("the shop is valid");
     save_shop(&mut db, woo.clone()).expect("the shop is stored");
     let Capture { headers, body } = Capture::signed("coupon.created", &json!({}));
@@ -258,23 +258,23 @@ fn webhook(inside: &Inside) -> TestRequest {
 
 #[actix_web::test]
 async fn the_service_is_not_ready_while_a_table_of_a_new_order_is_locked() {
-    let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
-    let ready = async || (inside.call)(TestRequest::get().uri("/readyz")).await.0;
+    let fixture = Fixture::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
+    let ready = async || (fixture.call)(TestRequest::get().uri("/readyz")).await.0;
     for table in ["outbox", "api_keys", "connections"] {
-        let locked = lock_table(&inside.database, table);
+        let locked = lock_table(&fixture.database, table);
         assert_eq!(ready().await, 503, "{table}");
         drop(locked);
         assert_eq!(ready().await, 200);
     }
-    assert_eq!(inside.database.count("claims"), 0);
+    assert_eq!(fixture.database.count("claims"), 0);
 }
 
 #[actix_web::test]
 async fn concurrent_readiness_checks_share_one_probe() {
-    let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
+    let fixture = Fixture::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
     // A sequence counts also what is rolled back.
-    inside.database.execute("ALTER TABLE claims ADD COLUMN number SERIAL");
-    let answers = join_all((0..200).map(|_| (inside.call)(TestRequest::get().uri("/readyz")))).await;
+    fixture.database.execute("ALTER TABLE claims ADD COLUMN number SERIAL");
+    let answers = join_all((0..200).map(|_| (fixture.call)(TestRequest::get().uri("/readyz")))).await;
     assert!(answers.iter().all(|(status, _)| *status == 200));
-    assert_eq!(inside.database.rows("SELECT last_value < 10 AS few FROM claims_number_seq"), [json!({"few": true})]);
+    assert_eq!(fixture.database.rows("SELECT last_value < 10 AS few FROM claims_number_seq"), [json!({"few": true})]);
 }

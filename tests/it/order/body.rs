@@ -16,11 +16,11 @@ fn json(text: &str) -> Json {
 
 #[track_caller]
 fn taken(text: &str) -> Order {
-    Order::parse(&json(text)).unwrap_or_else(|violations| panic!("{text} was refused: {violations:#?}"))
+    Order::parse(&json(text)).unwrap_or_else(|violations| panic!("{text} was rejected: {violations:#?}"))
 }
 
 #[track_caller]
-fn refused(text: &str) -> Vec<Violation> {
+fn rejected(text: &str) -> Vec<Violation> {
     match Order::parse(&json(text)) {
         Ok(order) => panic!("{text} was taken as {}", order.to_json()),
         Err(violations) => violations,
@@ -30,17 +30,17 @@ fn refused(text: &str) -> Vec<Violation> {
 /// The violations as `pointer code`, which is what clients branch on.
 #[track_caller]
 fn codes(text: &str) -> Vec<String> {
-    refused(text).iter().map(|violation| format!("{} {}", violation.pointer, violation.code)).collect()
+    rejected(text).iter().map(|violation| format!("{} {}", violation.pointer, violation.code)).collect()
 }
 
 /// A valid order with `members` added to it.
-fn order_with(members: &str) -> String {
-    format!(r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1}}],{members}}}"#)
+fn order_with(fields: &str) -> String {
+    format!(r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1}}],{fields}}}"#)
 }
 
 /// A valid order whose only line has `members` added to it.
-fn line_with(members: &str) -> String {
-    order_of_lines(&format!(r#"{{"sku":"A","qty":1,{members}}}"#))
+fn line_with(fields: &str) -> String {
+    order_of_lines(&format!(r#"{{"sku":"A","qty":1,{fields}}}"#))
 }
 
 /// An order of these lines.

@@ -41,8 +41,8 @@ fn erase(database: &Database, whose: [&str; 2]) -> Output {
     process::run(database.url(), &["erase", "--tenant", TENANT, whose[0], whose[1], "--reason", "Letter 17"], &[])
 }
 
-/// What a refusal says: one line.
-fn refused(output: &Output) -> String {
+/// What a rejection says: one line.
+fn rejected(output: &Output) -> String {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(said.lines().count(), 1, "{said}");
@@ -187,7 +187,7 @@ on_both_databases! {
                  created_at FROM tenants",
             ));
             for email in ["jana@müller.example", "JANA@XN--MLLER-KVA.example"] {
-                let said = refused(&erase(world.database(), ["--customer", email]));
+                let said = rejected(&erase(world.database(), ["--customer", email]));
                 assert!(said.contains("web/1042") && said.contains("not dealt with"), "{body}: {said}");
             }
             world.database().execute("DELETE FROM inbox_events");
@@ -204,7 +204,7 @@ on_both_databases! {
         let (waiting, operation_id) = create(&anna, "2").await;
         let untouched = |words: &str| {
             let before = world.database().everything();
-            let said = refused(&erase(world.database(), ["--customer", "cus_123"]));
+            let said = rejected(&erase(world.database(), ["--customer", "cus_123"]));
             assert!(said.contains(&waiting) && said.contains(words), "{said}");
             assert_eq!(world.database().everything(), before);
         };
@@ -215,6 +215,6 @@ on_both_databases! {
         let resolve = format!("/v1/operations/{operation_id}/resolve");
         anna.post(&resolve, "r", &json!({"outcome": "abandoned", "reason": "so be it"})).await.expect(200);
         erased(&erase(world.database(), ["--customer", "cus_123"]), 2);
-        assert!(refused(&erase(world.database(), ["--customer", "2026/1"])).contains("no such order"));
+        assert!(rejected(&erase(world.database(), ["--customer", "2026/1"])).contains("no such order"));
     }
 }

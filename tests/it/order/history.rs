@@ -65,7 +65,7 @@ on_both_databases! {
         relay.drain(&world).await;
 
         let events = history(&anna, order).await;
-        let refused = &events[5]["operationId"];
+        let rejected = &events[5]["operationId"];
         let lost = &events[1]["attempt"]["detail"];
         assert!(lost.as_str().is_some_and(|words| !words.is_empty()));
         let attempt = |operation: &Value, message: &str, number: u8, outcome: &str, detail: &Value| {
@@ -80,7 +80,7 @@ on_both_databases! {
             attempt(create, "order.created", 2, "delivered", &taken),
             {"operationId": paid["operationId"], "by": "shop", "payment": {
                 "paymentId": paid["paymentId"], "amount": "39.9", "currency": "EUR", "method": "card", "reference": "ch_1"}},
-            {"operationId": refused, "by": "shop", "command": {"name": "payments.create", "status": "failed", "error": "Overpayment"}},
+            {"operationId": rejected, "by": "shop", "command": {"name": "payments.create", "status": "failed", "error": "Overpayment"}},
             attempt(&paid["operationId"], "payment.received", 1, "delivered", &taken),
             {"operationId": mailed["operationId"], "by": "shop", "mail": {
                 "messageId": mailed["messageId"], "template": "payment-received", "status": "sent"}},

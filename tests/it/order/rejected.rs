@@ -9,9 +9,9 @@ use support::http::{Caller, Response, send};
 use support::relay::{ManualRelay, create, operation, order, shop_with};
 use support::world::{World, on_both_databases};
 
-/// An order that the ERP refused, with a payment that waits for it: the order, its operation, and
+/// An order that the ERP rejected, with a payment that waits for it: the order, its operation, and
 /// that of the payment.
-async fn refused(world: &World, erp: &FakeErp, relay: &ManualRelay) -> (Caller, String, String, String) {
+async fn rejected(world: &World, erp: &FakeErp, relay: &ManualRelay) -> (Caller, String, String, String) {
     let shop = shop_with(world, erp, "lookup");
     erp.script(&[Step::Status(422)]);
     let (order_id, operation_id) = create(&shop, "1").await;
@@ -38,14 +38,14 @@ async fn decide(shop: &Caller, operation_id: &str, what: &str, body: Value) -> R
 on_both_databases! {
     async fn put_reexports_rejected_order(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let (shop, order_id, refused, payment) = refused(&world, &erp, &relay).await;
+        let (shop, order_id, rejected, payment) = rejected(&world, &erp, &relay).await;
         assert_eq!(put_again(&shop, &order_id, "\"1\"").await.expect(412).error(), "PreconditionFailed");
         let put = put_again(&shop, &order_id, "*").await.expect(200).json();
         assert_eq!(put["status"], "accepted");
         assert_eq!(list(&shop).await, Vec::<Value>::new());
         relay.drain(&world).await;
         assert_eq!((erp.orders().len(), erp.payments().len()), (1, 1));
-        for (operation_id, status) in [(put["operationId"].as_str().expect("an id"), "succeeded"), (&refused, "failed"), (&payment, "succeeded")] {
+        for (operation_id, status) in [(put["operationId"].as_str().expect("an id"), "succeeded"), (&rejected, "failed"), (&payment, "succeeded")] {
             assert_eq!(operation(&shop, operation_id).await["status"], status);
         }
         // Now it is what was wanted, and nothing is sent.
@@ -55,31 +55,31 @@ on_both_databases! {
 
     async fn retry_reexports_under_a_new_operation(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let (shop, order_id, refused, _) = refused(&world, &erp, &relay).await;
-        let before = operation(&shop, &refused).await;
+        let (shop, order_id, rejected, _) = rejected(&world, &erp, &relay).await;
+        let before = operation(&shop, &rejected).await;
         erp.script(&[Step::Status(422)]);
-        let again = decide(&shop, &refused, "retry", json!({})).await.expect(200).json();
-        assert_eq!((&again["status"], &again["targetOperationId"]), (&json!("processing"), &json!(refused)));
+        let again = decide(&shop, &rejected, "retry", json!({})).await.expect(200).json();
+        assert_eq!((&again["status"], &again["targetOperationId"]), (&json!("processing"), &json!(rejected)));
         let again = again["operationId"].as_str().expect("an id").to_owned();
         assert_eq!(operation(&shop, &again).await["status"], "processing");
         relay.drain(&world).await;
-        // The ERP refuses it once more: that is a new matter to decide, and the old one is decided.
+        // The ERP rejects it once more: that is a new matter to decide, and the old one is decided.
         let stuck = list(&shop).await;
         assert!(stuck.iter().any(|stuck| stuck["reason"] == "refused" && stuck["operationId"] == again.as_str()), "{stuck:#?}");
-        let late = shop.post(&format!("/v1/operations/{refused}/retry"), "late", &json!({})).await.expect(409);
+        let late = shop.post(&format!("/v1/operations/{rejected}/retry"), "late", &json!({})).await.expect(409);
         assert_eq!(late.error(), "OperationNotUnresolved");
         decide(&shop, &again, "retry", json!({})).await.expect(200);
         relay.drain(&world).await;
         assert_eq!((order(&shop, &order_id).await["status"].clone(), erp.orders().len(), erp.payments().len()), (json!("confirmed"), 1, 1));
         assert_eq!(list(&shop).await, Vec::<Value>::new());
-        let after = operation(&shop, &refused).await;
+        let after = operation(&shop, &rejected).await;
         assert_eq!((&after["error"], &after["completedAt"]), (&before["error"], &before["completedAt"]), "a final state never changes");
         assert_eq!(world.count("interventions"), 2);
     }
 
     async fn cancel_closes_rejected_order_and_held_back_messages(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let (shop, order_id, _, payment) = refused(&world, &erp, &relay).await;
+        let (shop, order_id, _, payment) = rejected(&world, &erp, &relay).await;
         let cancelled = shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200).json();
         assert_eq!(cancelled["status"], "cancelled");
         assert_eq!(operation(&shop, &payment).await["error"], "OrderWithdrawn");
@@ -88,8 +88,8 @@ on_both_databases! {
 
     async fn operator_abandons_or_confirms_rejected_order(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let (shop, order_id, refused, _) = refused(&world, &erp, &relay).await;
-        decide(&shop, &refused, "resolve", json!({"outcome": "delivered", "erpReference": "SO-9"})).await.expect(200);
+        let (shop, order_id, rejected, _) = rejected(&world, &erp, &relay).await;
+        decide(&shop, &rejected, "resolve", json!({"outcome": "delivered", "erpReference": "SO-9"})).await.expect(200);
         let sold = order(&shop, &order_id).await;
         assert_eq!((&sold["status"], &sold["erpReference"]), (&json!("confirmed"), &json!("SO-9")));
         relay.drain(&world).await;

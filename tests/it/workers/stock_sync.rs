@@ -26,7 +26,7 @@ use support::world::{TENANT, World};
 const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
 
 /// A shop whose stock is synced from an Odoo. The test runs each round and each delivery.
-struct Scene<'a> {
+struct Fixture<'a> {
     world: &'a World,
     store: Scripted<Store>,
     erp: Scripted<Warehouse>,
@@ -35,9 +35,9 @@ struct Scene<'a> {
     syncer: StockSyncer,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> Fixture<'a> {
     /// The shop's product 1 is `ABC`.
-    async fn new(world: &'a World, in_shop: i64, in_erp: i64) -> Scene<'a> {
+    async fn new(world: &'a World, in_shop: i64, in_erp: i64) -> Fixture<'a> {
         let (store, erp) = (Scripted::<Store>::start(), Scripted::<Warehouse>::start());
         store.with(|store| store.add(1, "ABC", in_shop));
         erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), in_erp));
@@ -46,9 +46,10 @@ impl<'a> Scene<'a> {
         let mut connection = relay::remote((TENANT, Destination::Erp), "odoo", &format!("http://{}/", erp.address()));
         OPTIONS.clone_into(&mut connection.options);
         relay::set(world, &connection);
-        let scene = Scene { world, store, erp, webhooks, relay: ManualRelay::new(world, &[]), syncer: syncer(world) };
-        scene.cli(&["enable"]);
-        scene
+        let fixture =
+            Fixture { world, store, erp, webhooks, relay: ManualRelay::new(world, &[]), syncer: syncer(world) };
+        fixture.cli(&["enable"]);
+        fixture
     }
 
     /// Runs a `stock` subcommand about the shop. It must succeed.

@@ -7,10 +7,10 @@ use support::database::Dialect;
 /// Repeats until the check fails, because a race may not occur in a single run.
 const RUNS: usize = 5;
 
-fn assert_detected(scene: &'static str) {
-    let plan = || Plan { dialect: Dialect::Postgres, processes: 2, groups: 12, kills: 0, scene };
+fn assert_detected(fixture: &'static str) {
+    let plan = || Plan { dialect: Dialect::Postgres, processes: 2, groups: 12, kills: 0, fixture };
     let found = (0..RUNS).find_map(|_| history_of(&plan()).err());
-    println!("{}", found.unwrap_or_else(|| panic!("not noticed in {RUNS} runs: {scene}")));
+    println!("{}", found.unwrap_or_else(|| panic!("not noticed in {RUNS} runs: {fixture}")));
 }
 
 /// Without its constraints a claim is a SELECT, then an INSERT, with a delay that makes requests

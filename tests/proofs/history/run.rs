@@ -15,7 +15,7 @@ use order_service::store::api_key;
 
 use super::checker::check;
 use super::event::{self, Entry, Observed, StoredResponse};
-use super::workload::{Draw, Ground, TENANTS, group};
+use super::workload::{Draw, Fixture, TENANTS, group};
 use support::database::{Database, Dialect};
 use support::http::Caller;
 use support::orders::Tally;
@@ -42,12 +42,12 @@ pub struct Plan {
     /// How often a process is killed with -9 and started again.
     pub kills: usize,
     /// Statements that are run on the database before the service starts.
-    pub scene: &'static str,
+    pub fixture: &'static str,
 }
 
 impl Default for Plan {
     fn default() -> Self {
-        Self { dialect: Dialect::Postgres, processes: 1, groups: 40, kills: 3, scene: "" }
+        Self { dialect: Dialect::Postgres, processes: 1, groups: 40, kills: 3, fixture: "" }
     }
 }
 
@@ -73,13 +73,13 @@ fn seed() -> u64 {
 
 fn run(plan: &Plan, seed: u64) -> Result<(), (String, Vec<Entry>)> {
     let database = Database::migrated(plan.dialect);
-    if !plan.scene.is_empty() {
-        database.execute(plan.scene);
+    if !plan.fixture.is_empty() {
+        database.execute(plan.fixture);
     }
     let start = || Process::serve(database.url(), &[]);
     let processes: Vec<Process> = (0..plan.processes).map(|_| start()).collect();
     let addresses: Vec<SocketAddr> = processes.iter().map(Process::address).collect();
-    let ground = Ground {
+    let fixture = Fixture {
         callers: TENANTS.map(|tenant| client_of(&database, tenant, addresses[0])),
         addresses: Mutex::new(addresses),
         begin: Instant::now(),
@@ -88,14 +88,14 @@ fn run(plan: &Plan, seed: u64) -> Result<(), (String, Vec<Entry>)> {
     };
     let is_over = AtomicBool::new(false);
     let histories = std::thread::scope(|scope| {
-        scope.spawn(|| kill_now_and_then(plan, processes, &ground, &is_over, start));
-        let histories = play(plan, seed, &ground);
+        scope.spawn(|| kill_now_and_then(plan, processes, &fixture, &is_over, start));
+        let histories = play(plan, seed, &fixture);
         is_over.store(true, Ordering::Relaxed);
         histories
     });
     let histories = histories.map_err(|fault| (fault, Vec::new()))?;
     let orders = judge(&database, &histories)?;
-    let (history, kills) = (histories.concat(), ground.kills.into_inner());
+    let (history, kills) = (histories.concat(), fixture.kills.into_inner());
     let found = variety(&history);
     println!("seed {seed}, {:?}: {} calls, {found:?}, {orders} orders, {kills} kills", plan.dialect, history.len());
     // A run in which nothing happens proves nothing.
@@ -104,12 +104,12 @@ fn run(plan: &Plan, seed: u64) -> Result<(), (String, Vec<Entry>)> {
 }
 
 /// Lets the groups play, some at a time.
-fn play(plan: &Plan, seed: u64, ground: &Ground) -> Result<Vec<Vec<Entry>>, String> {
+fn play(plan: &Plan, seed: u64, fixture: &Fixture) -> Result<Vec<Vec<Entry>>, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime needs no more");
     let mut draw = Draw(seed);
     let draws: Vec<Draw> = (0..plan.groups).map(|_| Draw(draw.below(u64::MAX))).collect();
     runtime.block_on(async {
-        let groups = draws.into_iter().enumerate().map(|(number, draw)| group(ground, number, draw));
+        let groups = draws.into_iter().enumerate().map(|(number, draw)| group(fixture, number, draw));
         let played = stream::iter(groups).buffer_unordered(SIDE_BY_SIDE).try_collect();
         tokio::time::timeout(LIMIT, played)
             .await
@@ -122,22 +122,22 @@ fn play(plan: &Plan, seed: u64, ground: &Ground) -> Result<Vec<Vec<Entry>>, Stri
 fn kill_now_and_then(
     plan: &Plan,
     mut processes: Vec<Process>,
-    ground: &Ground,
+    fixture: &Fixture,
     is_over: &AtomicBool,
     start: impl Fn() -> Process,
 ) {
     for kill in 0..plan.kills {
         let calls = plan.groups * CALLS_OF_A_GROUP * (kill + 1) / (plan.kills + 1);
-        let has_come = || ground.calls.load(Ordering::Relaxed) >= calls || is_over.load(Ordering::Relaxed);
+        let has_come = || fixture.calls.load(Ordering::Relaxed) >= calls || is_over.load(Ordering::Relaxed);
         until(LIMIT, "enough calls were made for the next kill", has_come);
         if is_over.load(Ordering::Relaxed) {
             return;
         }
-        ground.kills.fetch_add(1, Ordering::Relaxed);
+        fixture.kills.fetch_add(1, Ordering::Relaxed);
         let place = kill % processes.len();
         processes.remove(place).kill();
         let next = start();
-        ground.addresses.lock().expect("no test panics with it")[place] = next.address();
+        fixture.addresses.lock().expect("no test panics with it")[place] = next.address();
         processes.insert(place, next);
     }
     until(LIMIT, "the run is over", || is_over.load(Ordering::Relaxed));

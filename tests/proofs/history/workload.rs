@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 const SHORT_TIMEOUT: u64 = 25;
 
 /// The service under test, as its clients know it.
-pub struct Ground {
+pub struct Fixture {
     /// One client of each tenant.
     pub callers: [Caller; 2],
     /// Where the processes listen now.
@@ -68,10 +68,10 @@ impl Draw {
 ///
 /// # Errors
 /// A call never gets a response.
-pub async fn group(ground: &Ground, number: usize, mut draw: Draw) -> Result<Vec<Entry>, String> {
+pub async fn group(fixture: &Fixture, number: usize, mut draw: Draw) -> Result<Vec<Entry>, String> {
     let shops = (0..SHOPS).map(|shop| {
         let draw = Draw(draw.below(u64::MAX));
-        shop_about(ground, number, shop, draw)
+        shop_about(fixture, number, shop, draw)
     });
     let mut history: Vec<Entry> = join_all(shops).await.concat();
     let asked: BTreeSet<(Scope, u8)> = history.iter().filter_map(Entry::intent).collect();
@@ -87,12 +87,12 @@ pub async fn group(ground: &Ground, number: usize, mut draw: Draw) -> Result<Vec
         );
     }
     for ask in rest {
-        settle(ground, &ask, &mut draw, &mut history).await?;
+        settle(fixture, &ask, &mut draw, &mut history).await?;
     }
     Ok(history)
 }
 
-async fn shop_about(ground: &Ground, group: usize, shop: usize, mut draw: Draw) -> Vec<Entry> {
+async fn shop_about(fixture: &Fixture, group: usize, shop: usize, mut draw: Draw) -> Vec<Entry> {
     let mut history = Vec::new();
     for call in 0..CALLS {
         // They all start with concurrent requests on one key.
@@ -109,15 +109,15 @@ async fn shop_about(ground: &Ground, group: usize, shop: usize, mut draw: Draw) 
         };
         let leaves = draw.below(4) == 0;
         let timeout = if leaves { Duration::from_millis(draw.below(SHORT_TIMEOUT)) } else { TIMEOUT };
-        history.extend(ground.call(shop, &ask, timeout, &mut draw).await);
+        history.extend(fixture.call(shop, &ask, timeout, &mut draw).await);
     }
     history
 }
 
 /// Retries until it gets a response.
-async fn settle(ground: &Ground, ask: &Request, draw: &mut Draw, history: &mut Vec<Entry>) -> Result<(), String> {
+async fn settle(fixture: &Fixture, ask: &Request, draw: &mut Draw, history: &mut Vec<Entry>) -> Result<(), String> {
     for _ in 0..TRIES {
-        let entry = ground.call(SHOPS, ask, TIMEOUT, draw).await;
+        let entry = fixture.call(SHOPS, ask, TIMEOUT, draw).await;
         let is_over = entry.as_ref().is_some_and(|entry| !matches!(entry.end, None | Some((_, Observed::InProgress))));
         history.extend(entry);
         if is_over {
@@ -145,7 +145,7 @@ impl Entry {
     }
 }
 
-impl Ground {
+impl Fixture {
     /// Makes one call to one of the processes. `None` if it certainly had no effect and nothing was
     /// observed.
     async fn call(&self, client: usize, ask: &Request, timeout: Duration, draw: &mut Draw) -> Option<Entry> {

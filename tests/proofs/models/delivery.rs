@@ -38,13 +38,13 @@ enum Flaw {
     /// "Not found" counts before the settle window is over.
     AbsenceCountsAtOnce,
     /// `outbox::lease::take` does not know that a lost relay may have sent.
-    TakeoverWithoutDoubt,
-    /// It knows, but counts the settle window from an older doubt that a look has removed since.
-    TakeoverWithOldDoubt,
+    TakeoverAssumesNotSent,
+    /// It knows, but counts the settle window from an older unknown outcome, since resolved.
+    TakeoverKeepsOldWindow,
     /// The permission to resend without a lookup outlives the attempt that it was given for.
     PermissionStays,
     /// A cancellation withdraws a message that the ERP may already have.
-    WithdrawsInDoubt,
+    WithdrawsUnknownOutcome,
     /// A relay sends without checking how much of its lease is left.
     SendsLate,
     /// A rejection is final, although an earlier request may still arrive.
@@ -85,7 +85,7 @@ struct Message {
     /// Whether the time of that lease is over.
     lease_is_over: bool,
     /// Whether the ERP may have it: the column `unknown_since`.
-    doubt: Option<Since>,
+    unknown: Option<Since>,
     /// Whether an operator has allowed a resend without a lookup.
     resend_requested: bool,
     /// The attempts that count against the budget.
@@ -99,7 +99,7 @@ enum Place {
     Leased,
     DeadLetter,
     Delivered,
-    Refused,
+    Rejected,
     Abandoned,
     Withdrawn,
 }
@@ -126,10 +126,10 @@ enum Relay {
     Idle,
     /// It has a lease, and has done nothing yet.
     Leased(Lease),
-    /// It may send, and knows what doubt there still is if it does not.
-    MaySend(Lease, Doubt),
+    /// It may send, and knows what stays unknown if it does not.
+    MaySend(Lease, Uncertainty),
     /// Its request is on its way.
-    Asking(Lease, Doubt),
+    Asking(Lease, Uncertainty),
     /// It knows how the attempt ended.
     Reporting(Lease, Report),
 }
@@ -138,31 +138,31 @@ enum Relay {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Lease {
     token: u8,
-    doubt: Option<Since>,
+    unknown: Option<Since>,
     resend_requested: bool,
     counted_attempts: u8,
 }
 
-/// What an attempt leaves of the doubt: `outbox::report::Uncertainty`.
+/// What an attempt leaves unknown: `outbox::report::Uncertainty`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Doubt {
+enum Uncertainty {
     None,
     Kept,
-    Arose,
+    Raised,
 }
 
 /// How an attempt ended: `outbox::report::Report`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Report {
     outcome: Outcome,
-    doubt: Doubt,
+    unknown: Uncertainty,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Outcome {
     /// The ERP has it, from this attempt or from one before.
     Taken,
-    Refused,
+    Rejected,
     /// Surely not arrived.
     NotDelivered,
     Unknown,
@@ -193,7 +193,7 @@ struct Request {
     /// What the ERP said, once it has decided.
     answer: Option<Outcome>,
     /// Whether it was sent before the moment from which the settle window counts.
-    before_doubt: bool,
+    before_unknown: bool,
     /// Whether it was sent before the newest lease was over.
     before_lease_end: bool,
 }
@@ -248,7 +248,7 @@ impl Place {
     fn is_final(self) -> bool {
         match self {
             Place::Waiting | Place::Leased | Place::DeadLetter => false,
-            Place::Delivered | Place::Refused | Place::Abandoned | Place::Withdrawn => true,
+            Place::Delivered | Place::Rejected | Place::Abandoned | Place::Withdrawn => true,
         }
     }
 }
@@ -275,10 +275,10 @@ fn every_outbox_flaw_is_detected() {
         (Verification::LookupAndWait, Flaw::SendsUnverified, properties::ONCE),
         (Verification::Manual, Flaw::SendsUnverified, properties::ONCE),
         (Verification::LookupAndWait, Flaw::AbsenceCountsAtOnce, properties::ONCE),
-        (Verification::LookupAndWait, Flaw::TakeoverWithoutDoubt, properties::ONCE),
-        (Verification::LookupAndWait, Flaw::TakeoverWithOldDoubt, properties::ONCE),
+        (Verification::LookupAndWait, Flaw::TakeoverAssumesNotSent, properties::ONCE),
+        (Verification::LookupAndWait, Flaw::TakeoverKeepsOldWindow, properties::ONCE),
         (Verification::Manual, Flaw::PermissionStays, properties::ONCE),
-        (Verification::LookupThenSend, Flaw::WithdrawsInDoubt, properties::ABSENT),
+        (Verification::LookupThenSend, Flaw::WithdrawsUnknownOutcome, properties::ABSENT),
         (Verification::LookupAndWait, Flaw::SendsLate, properties::ONCE),
         (Verification::LookupThenSend, Flaw::RejectionIsFinal, properties::ABSENT),
     ];

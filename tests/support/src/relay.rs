@@ -103,8 +103,8 @@ impl ManualRelay {
     }
 
     /// Runs the production loop until `scene` completes, then shuts down.
-    pub async fn run_beside(self, scene: impl Future<Output = ()>) {
-        self.relay.run(scene).await;
+    pub async fn run_beside(self, fixture: impl Future<Output = ()>) {
+        self.relay.run(fixture).await;
     }
 
     /// Ticks until no work is left, skipping all backoff.

@@ -83,11 +83,11 @@ pub use on_postgres;
 
 /// The argument of every test function.
 pub struct World {
-    stage: Rc<Stage>,
+    resources: Rc<Resources>,
 }
 
 /// Outlives the test function, for the cleanup after a panic.
-struct Stage {
+struct Resources {
     database: Database,
     apps: RefCell<Vec<Running>>,
 }
@@ -108,13 +108,13 @@ pub fn prove<F: Future<Output = ()>>(dialect: Dialect, body: impl FnOnce(World) 
 /// Like [`prove`], with another timeout.
 pub fn prove_within<F: Future<Output = ()>>(limit: Duration, dialect: Dialect, body: impl FnOnce(World) -> F) {
     actix_web::rt::System::new().block_on(async {
-        let stage = Rc::new(Stage { database: Database::migrated(dialect), apps: RefCell::default() });
+        let resources = Rc::new(Resources { database: Database::migrated(dialect), apps: RefCell::default() });
         let test = async {
-            stage.run(stage.build(&[])).await;
-            body(World { stage: Rc::clone(&stage) }).await;
+            resources.run(resources.build(&[])).await;
+            body(World { resources: Rc::clone(&resources) }).await;
         };
         let outcome = AssertUnwindSafe(tokio::time::timeout(limit, test)).catch_unwind().await;
-        stage.stop_all().await;
+        resources.stop_all().await;
         match outcome {
             Ok(ended) => ended.unwrap_or_else(|_| panic!("the test did not end within {limit:?}")),
             Err(panic) => resume_unwind(panic),
@@ -125,12 +125,12 @@ pub fn prove_within<F: Future<Output = ()>>(limit: Duration, dialect: Dialect, b
 impl World {
     /// SQLite or PostgreSQL.
     pub fn dialect(&self) -> Dialect {
-        self.stage.database.dialect()
+        self.resources.database.dialect()
     }
 
     /// Direct access to the database.
     pub fn database(&self) -> &Database {
-        &self.stage.database
+        &self.resources.database
     }
 
     /// See [`Database::count`].
@@ -145,30 +145,30 @@ impl World {
 
     /// The address of the service that was started last.
     pub fn address(&self) -> SocketAddr {
-        self.stage.latest(|app| app.address)
+        self.resources.latest(|app| app.address)
     }
 
     /// The address of its metrics, if `ORDERS_METRICS_BIND` is set.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
-        self.stage.latest(|app| app.metrics_address)
+        self.resources.latest(|app| app.metrics_address)
     }
 
     /// Restarts the service on the same database, with these settings.
     pub async fn restart(&self, settings: &[(&str, &str)]) {
-        self.stage.stop_all().await;
+        self.resources.stop_all().await;
         // The old service releases its SQLite file shortly after it has stopped.
         let app = eventually(RESTART_LIMIT, "the old service to let go of its file", async || {
-            match self.stage.build(settings) {
+            match self.resources.build(settings) {
                 Err(StartError::Open(OpenError::AlreadyServed(_))) => None,
                 built => Some(built),
             }
         });
-        self.stage.run(app.await).await;
+        self.resources.run(app.await).await;
     }
 
     /// Stops the service and waits until its SQLite file is free for [`World::process`].
     pub async fn stop(&self) {
-        self.stage.stop_all().await;
+        self.resources.stop_all().await;
         let Some(file) = self.database().url().strip_prefix("sqlite://") else { return };
         let lock = std::fs::File::open(format!("{file}.serving")).expect("the service has made it");
         eventually(RESTART_LIMIT, "the service to let go of its file", async || lock.try_lock().ok()).await;
@@ -177,7 +177,7 @@ impl World {
 
     /// Starts another service on the same database, in this process. PostgreSQL only.
     pub async fn start_another(&self, settings: &[(&str, &str)]) -> SocketAddr {
-        self.stage.run(self.stage.build(settings)).await;
+        self.resources.run(self.resources.build(settings)).await;
         self.address()
     }
 
@@ -207,7 +207,7 @@ impl World {
     }
 }
 
-impl Stage {
+impl Resources {
     fn build(&self, settings: &[(&str, &str)]) -> Result<App, StartError> {
         App::build(config(self.database.url(), settings))
     }

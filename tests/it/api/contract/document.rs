@@ -99,12 +99,12 @@ fn operation_ids_are_unique_and_only_public_routes_need_no_api_key() {
 fn every_reference_resolves() {
     fn follow(document: &Value, value: &Value, followed: &mut usize) {
         match value {
-            Value::Object(members) => {
-                if members.get("$ref").is_some_and(Value::is_string) {
+            Value::Object(fields) => {
+                if fields.get("$ref").is_some_and(Value::is_string) {
                     resolved(document, value);
                     *followed += 1;
                 }
-                members.values().for_each(|member| follow(document, member, followed));
+                fields.values().for_each(|field| follow(document, field, followed));
             }
             Value::Array(elements) => elements.iter().for_each(|element| follow(document, element, followed)),
             _ => {}

@@ -53,10 +53,10 @@ fn an_invalid_example_is_detected() {
         "links": { "self": "/v1/orders/ord_1", "operation": "/v1/operations/op_0123456789abcdef0123456789abcdef" },
     });
     assert_eq!(faults(&document, &schema, &good), Vec::<String>::new());
-    for (member, value) in [("status", json!(1)), ("operationId", json!("op_1")), ("unknown", json!("x"))] {
+    for (field, value) in [("status", json!(1)), ("operationId", json!("op_1")), ("unknown", json!("x"))] {
         let mut bad = good.clone();
-        bad[member] = value;
-        assert!(!faults(&document, &schema, &bad).is_empty(), "{member}");
+        bad[field] = value;
+        assert!(!faults(&document, &schema, &bad).is_empty(), "{field}");
     }
 }
 

@@ -99,8 +99,8 @@ fn every_operation_is_served_as_documented() {
             let verb: Method = method.parse().expect("a method of HTTP");
             let anonymous = send(world.anonymous().request(verb.clone(), &filled(path))).await;
             assert_declared(&document, &method, path, &anonymous);
-            // Without a key a command is refused before anything happens, so that this asks nothing
-            // of the others' state.
+            // Without a key a command is rejected before anything happens, so that this asks
+            // nothing of the others' state.
             let known = send(shop.request(verb, &filled(path))).await;
             assert_declared(&document, &method, path, &known);
             // An unknown shop is `RouteNotFound` on purpose.

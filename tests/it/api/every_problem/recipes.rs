@@ -12,21 +12,21 @@ pub struct ReadRecipe {
     pub operation: &'static str,
     /// What has to be there before.
     pub before: &'static [Step],
-    /// The path; `{name}` stands for the member `name` of an answer before.
+    /// The path; `{name}` stands for the field `name` of an answer before.
     pub path: &'static str,
     /// The table and the column without which it cannot answer; an open read needs none.
     pub needs: Option<(&'static str, &'static str)>,
 }
 
-/// How to meet one refusal of one operation.
-pub struct Refusal {
+/// How to meet one rejection of one operation.
+pub struct Rejection {
     /// The `operationId`.
     pub operation: &'static str,
     /// What it says.
     pub code: Code,
     /// What has to be there before.
     pub before: &'static [Step],
-    /// The call that is refused.
+    /// The call that is rejected.
     pub call: Call,
 }
 
@@ -48,8 +48,8 @@ const fn open_read(operation: &'static str, path: &'static str) -> ReadRecipe {
     ReadRecipe { operation, before: &[], path, needs: None }
 }
 
-const fn refusal(operation: &'static str, code: Code, before: &'static [Step], call: Call) -> Refusal {
-    Refusal { operation, code, before, call }
+const fn rejection(operation: &'static str, code: Code, before: &'static [Step], call: Call) -> Rejection {
+    Rejection { operation, code, before, call }
 }
 
 /// An order of the total of 10 EUR.
@@ -66,8 +66,8 @@ const FULL: Step = Step::Sql(
      SELECT tenant_id, order_id || n, order_id || n, 'payment.received', order_id, 2, 'delivered', 'null', created_at \
      FROM orders, numbers WHERE order_id = '{orderId}'",
 );
-/// The ERP has refused the order of the step before.
-const REFUSED: Step = Step::Sql(
+/// The ERP has rejected the order of the step before.
+const REJECTED: Step = Step::Sql(
     "UPDATE orders SET status = 'rejected' WHERE order_id = '{orderId}'; \
      UPDATE outbox SET state = 'refused' WHERE order_id = '{orderId}'",
 );
@@ -135,21 +135,21 @@ pub const READS: &[ReadRecipe] = &[
     open_read("serviceContract", "/openapi.json"),
 ];
 
-/// The refusals.
-pub const REFUSALS: &[Refusal] = &[
-    refusal(
+/// The rejections.
+pub const REJECTIONS: &[Rejection] = &[
+    rejection(
         "ordersCreate",
         Code::DuplicateOrder,
         &[Step::Call(post("/v1/orders", SHOP_ORDER))],
         post("/v1/orders", SHOP_ORDER),
     ),
-    refusal(
+    rejection(
         "ordersPut",
         Code::PreconditionFailed,
         &[Step::Call(put("/v1/orders/walk-stands", NEW, ORDER))],
         put("/v1/orders/walk-stands", NEW, ORDER),
     ),
-    refusal(
+    rejection(
         "ordersPut",
         Code::DuplicateOrder,
         &[Step::Call(put(
@@ -163,7 +163,7 @@ pub const REFUSALS: &[Refusal] = &[
             r#"{"customerId":"c","currency":"EUR","externalOrderId":"w-2","items":[{"sku":"A","qty":1}]}"#,
         ),
     ),
-    refusal(
+    rejection(
         "ordersPut",
         Code::OrderIdentityFixed,
         &[AN_ORDER],
@@ -173,22 +173,22 @@ pub const REFUSALS: &[Refusal] = &[
             r#"{"customerId":"c","currency":"EUR","externalOrderId":"w-3","items":[{"sku":"A","qty":1}]}"#,
         ),
     ),
-    refusal(
+    rejection(
         "ordersPut",
         Code::OrderNotReplaceable,
         &[AN_ORDER, CANCELLED],
         put("/v1/orders/{orderId}", STANDING, CHEAPER),
     ),
-    refusal("ordersPut", Code::CurrencyMismatch, &[AN_ORDER, PAID], put("/v1/orders/{orderId}", STANDING, IN_CROWNS)),
-    refusal("ordersPut", Code::Overpayment, &[AN_ORDER, PAID], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
-    refusal("ordersCancel", Code::OrderNotFound, &[], post("/v1/orders/nothing/cancel", "{}")),
-    refusal(
+    rejection("ordersPut", Code::CurrencyMismatch, &[AN_ORDER, PAID], put("/v1/orders/{orderId}", STANDING, IN_CROWNS)),
+    rejection("ordersPut", Code::Overpayment, &[AN_ORDER, PAID], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
+    rejection("ordersCancel", Code::OrderNotFound, &[], post("/v1/orders/nothing/cancel", "{}")),
+    rejection(
         "ordersCancel",
         Code::OrderAlreadyCancelled,
         &[AN_ORDER, CANCELLED],
         post("/v1/orders/{orderId}/cancel", "{}"),
     ),
-    refusal(
+    rejection(
         "ordersCancel",
         Code::OrderNotCancellable,
         &[
@@ -197,20 +197,20 @@ pub const REFUSALS: &[Refusal] = &[
         ],
         post("/v1/orders/{orderId}/cancel", "{}"),
     ),
-    refusal("paymentsCreate", Code::OrderNotFound, &[], post("/v1/payments", OF_NO_ORDER)),
-    refusal("paymentsCreate", Code::OrderClosed, &[AN_ORDER, CANCELLED], post("/v1/payments", EIGHT)),
-    refusal("paymentsCreate", Code::DuplicatePayment, &[AN_ORDER, PAID], post("/v1/payments", EIGHT)),
-    refusal("paymentsCreate", Code::CurrencyMismatch, &[AN_ORDER], post("/v1/payments", IN_DOLLARS)),
-    refusal("paymentsCreate", Code::Overpayment, &[AN_ORDER], post("/v1/payments", TOO_MUCH)),
-    refusal("refundsCreate", Code::OrderNotFound, &[], post("/v1/refunds", BACK_OF_NO_ORDER)),
-    refusal("refundsCreate", Code::DuplicateRefund, &[AN_ORDER, REFUNDED], post("/v1/refunds", REFUND)),
-    refusal("refundsCreate", Code::CurrencyMismatch, &[AN_ORDER], post("/v1/refunds", BACK_IN_DOLLARS)),
-    refusal("refundsCreate", Code::RefundTooHigh, &[AN_ORDER], post("/v1/refunds", TOO_MUCH_BACK)),
-    refusal("shipmentsCreate", Code::OrderNotFound, &[], post("/v1/shipments", SHIP_NOTHING)),
-    refusal("shipmentsCreate", Code::DuplicateShipment, &[AN_ORDER, SHIPPED], post("/v1/shipments", SHIPMENT)),
-    refusal("shipmentsCreate", Code::ShippedTooMuch, &[AN_ORDER, SHIPPED], post("/v1/shipments", SHIP_MORE)),
-    refusal("shipmentsPut", Code::ShipmentNotFound, &[], put("/v1/shipments/nothing", &[], "{}")),
-    refusal(
+    rejection("paymentsCreate", Code::OrderNotFound, &[], post("/v1/payments", OF_NO_ORDER)),
+    rejection("paymentsCreate", Code::OrderClosed, &[AN_ORDER, CANCELLED], post("/v1/payments", EIGHT)),
+    rejection("paymentsCreate", Code::DuplicatePayment, &[AN_ORDER, PAID], post("/v1/payments", EIGHT)),
+    rejection("paymentsCreate", Code::CurrencyMismatch, &[AN_ORDER], post("/v1/payments", IN_DOLLARS)),
+    rejection("paymentsCreate", Code::Overpayment, &[AN_ORDER], post("/v1/payments", TOO_MUCH)),
+    rejection("refundsCreate", Code::OrderNotFound, &[], post("/v1/refunds", BACK_OF_NO_ORDER)),
+    rejection("refundsCreate", Code::DuplicateRefund, &[AN_ORDER, REFUNDED], post("/v1/refunds", REFUND)),
+    rejection("refundsCreate", Code::CurrencyMismatch, &[AN_ORDER], post("/v1/refunds", BACK_IN_DOLLARS)),
+    rejection("refundsCreate", Code::RefundTooHigh, &[AN_ORDER], post("/v1/refunds", TOO_MUCH_BACK)),
+    rejection("shipmentsCreate", Code::OrderNotFound, &[], post("/v1/shipments", SHIP_NOTHING)),
+    rejection("shipmentsCreate", Code::DuplicateShipment, &[AN_ORDER, SHIPPED], post("/v1/shipments", SHIPMENT)),
+    rejection("shipmentsCreate", Code::ShippedTooMuch, &[AN_ORDER, SHIPPED], post("/v1/shipments", SHIP_MORE)),
+    rejection("shipmentsPut", Code::ShipmentNotFound, &[], put("/v1/shipments/nothing", &[], "{}")),
+    rejection(
         "stockPut",
         Code::StockBelowReserved,
         &[
@@ -219,26 +219,26 @@ pub const REFUSALS: &[Refusal] = &[
         ],
         put("/v1/stock/BELOW", &[], r#"{"onHand":2}"#),
     ),
-    refusal(
+    rejection(
         "reservationsCreate",
         Code::InsufficientStock,
         &[Step::Call(put("/v1/stock/SCARCE", &[], r#"{"onHand":1}"#))],
         post("/v1/reservations", r#"{"items":[{"sku":"SCARCE","qty":2}]}"#),
     ),
-    refusal(
+    rejection(
         "reservationsCreate",
         Code::OrderNotFound,
         &[],
         post("/v1/reservations", r#"{"orderId":"nothing","items":[{"sku":"SCARCE","qty":1}]}"#),
     ),
-    refusal(
+    rejection(
         "reservationsCreate",
         Code::OrderClosed,
         &[AN_ORDER, CANCELLED],
         post("/v1/reservations", r#"{"orderId":"{orderId}","items":[{"sku":"SCARCE","qty":1}]}"#),
     ),
-    refusal("reservationsRelease", Code::ReservationNotFound, &[], post("/v1/reservations/nothing/release", "{}")),
-    refusal(
+    rejection("reservationsRelease", Code::ReservationNotFound, &[], post("/v1/reservations/nothing/release", "{}")),
+    rejection(
         "reservationsRelease",
         Code::ReservationAlreadyReleased,
         &[
@@ -248,48 +248,48 @@ pub const REFUSALS: &[Refusal] = &[
         ],
         post("/v1/reservations/{reservationId}/release", "{}"),
     ),
-    refusal("messagesSend", Code::OrderNotFound, &[], post("/v1/messages", CONFIRM_NOTHING)),
-    refusal(
+    rejection("messagesSend", Code::OrderNotFound, &[], post("/v1/messages", CONFIRM_NOTHING)),
+    rejection(
         "messagesSend",
         Code::NoRecipient,
         &[Step::Call(post("/v1/orders", r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1}]}"#))],
         post("/v1/messages", CONFIRM),
     ),
-    refusal("messagesSend", Code::NothingPaid, &[AN_ORDER], post("/v1/messages", TELL_OF_NO_PAYMENT)),
-    refusal("operationsRetry", Code::OperationNotFound, &[], post("/v1/operations/nothing/retry", "{}")),
-    refusal(
+    rejection("messagesSend", Code::NothingPaid, &[AN_ORDER], post("/v1/messages", TELL_OF_NO_PAYMENT)),
+    rejection("operationsRetry", Code::OperationNotFound, &[], post("/v1/operations/nothing/retry", "{}")),
+    rejection(
         "operationsRetry",
         Code::OperationNotUnresolved,
         &[AN_ORDER],
         post("/v1/operations/{operationId}/retry", "{}"),
     ),
-    refusal("operationsResolve", Code::OperationNotFound, &[], post("/v1/operations/nothing/resolve", GIVEN_UP)),
-    refusal(
+    rejection("operationsResolve", Code::OperationNotFound, &[], post("/v1/operations/nothing/resolve", GIVEN_UP)),
+    rejection(
         "operationsResolve",
         Code::OperationNotUnresolved,
         &[AN_ORDER],
         post("/v1/operations/{operationId}/resolve", GIVEN_UP),
     ),
-    refusal("deliveriesResolve", Code::DeliveryNotStuck, &[AN_ORDER], DEALT_WITH),
-    refusal("ordersHistory", Code::OrderNotFound, &[], get("/v1/orders/nothing/history")),
-    refusal("ordersGet", Code::OrderNotFound, &[], get("/v1/orders/nothing")),
-    refusal("paymentsGet", Code::PaymentNotFound, &[], get("/v1/payments/nothing")),
-    refusal("refundsGet", Code::RefundNotFound, &[], get("/v1/refunds/nothing")),
-    refusal("shipmentsGet", Code::ShipmentNotFound, &[], get("/v1/shipments/nothing")),
-    refusal("messagesGet", Code::MessageNotFound, &[], get("/v1/messages/nothing")),
-    refusal("stockGet", Code::SkuNotFound, &[], get("/v1/stock/nothing")),
-    refusal("reservationsGet", Code::ReservationNotFound, &[], get("/v1/reservations/nothing")),
-    refusal("operationsGet", Code::OperationNotFound, &[], get("/v1/operations/nothing")),
+    rejection("deliveriesResolve", Code::DeliveryNotStuck, &[AN_ORDER], DEALT_WITH),
+    rejection("ordersHistory", Code::OrderNotFound, &[], get("/v1/orders/nothing/history")),
+    rejection("ordersGet", Code::OrderNotFound, &[], get("/v1/orders/nothing")),
+    rejection("paymentsGet", Code::PaymentNotFound, &[], get("/v1/payments/nothing")),
+    rejection("refundsGet", Code::RefundNotFound, &[], get("/v1/refunds/nothing")),
+    rejection("shipmentsGet", Code::ShipmentNotFound, &[], get("/v1/shipments/nothing")),
+    rejection("messagesGet", Code::MessageNotFound, &[], get("/v1/messages/nothing")),
+    rejection("stockGet", Code::SkuNotFound, &[], get("/v1/stock/nothing")),
+    rejection("reservationsGet", Code::ReservationNotFound, &[], get("/v1/reservations/nothing")),
+    rejection("operationsGet", Code::OperationNotFound, &[], get("/v1/operations/nothing")),
     // These come last, because each recipe compares all rows.
-    refusal("ordersPut", Code::OrderClosed, &[AN_ORDER, FULL], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
-    refusal(
+    rejection("ordersPut", Code::OrderClosed, &[AN_ORDER, FULL], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
+    rejection(
         "operationsRetry",
         Code::OrderClosed,
-        &[AN_ORDER, REFUSED, FULL],
+        &[AN_ORDER, REJECTED, FULL],
         post("/v1/operations/{operationId}/retry", "{}"),
     ),
-    refusal("messagesSend", Code::OrderClosed, &[AN_ORDER, FULL], post("/v1/messages", CONFIRM)),
-    refusal(
+    rejection("messagesSend", Code::OrderClosed, &[AN_ORDER, FULL], post("/v1/messages", CONFIRM)),
+    rejection(
         "shipmentsPut",
         Code::OrderClosed,
         &[AN_ORDER, SHIPPED, FULL],

@@ -1,7 +1,7 @@
 //! For every command, one request that succeeds and one that its business rules reject. A new
 //! command needs a recipe here.
 
-/// How to make a command succeed, and how to have it refused.
+/// How to make a command succeed, and how to have it rejected.
 pub struct Recipe {
     /// The command's name.
     pub command: &'static str,
@@ -9,12 +9,12 @@ pub struct Recipe {
     pub before: &'static [Step],
     /// The call that works.
     pub call: Call,
-    /// The call, under a key of its own and after the one that works, that the rules refuse; and
-    /// the code of the refusal.
-    pub refused: (Call, &'static str),
+    /// The call, under a key of its own and after the one that works, that the rules reject; and
+    /// the code of the rejection.
+    pub rejected: (Call, &'static str),
 }
 
-/// What is asked for. `{name}` in the path or the body stands for the member `name` of an answer
+/// What is asked for. `{name}` in the path or the body stands for the field `name` of an answer
 /// before.
 #[derive(Clone, Copy)]
 pub struct Call {
@@ -32,7 +32,7 @@ pub struct Call {
 pub enum Step {
     /// A command that succeeds.
     Call(Call),
-    /// A statement past the service. `{name}` stands for the member `name` of an answer before.
+    /// A statement past the service. `{name}` stands for the field `name` of an answer before.
     Sql(&'static str),
 }
 
@@ -72,19 +72,19 @@ pub const RECIPES: &[Recipe] = &[
         command: "orders.create",
         before: &[],
         call: post("/v1/orders", SHOP_ORDER),
-        refused: (post("/v1/orders", SHOP_ORDER), "DuplicateOrder"),
+        rejected: (post("/v1/orders", SHOP_ORDER), "DuplicateOrder"),
     },
     Recipe {
         command: "orders.put",
         before: &[],
         call: put("/v1/orders/put-1", NEW, ORDER),
-        refused: (put("/v1/orders/put-1", NEW, ORDER), "PreconditionFailed"),
+        rejected: (put("/v1/orders/put-1", NEW, ORDER), "PreconditionFailed"),
     },
     Recipe {
         command: "orders.cancel",
         before: &[Step::Call(post("/v1/orders", ORDER))],
         call: post("/v1/orders/{orderId}/cancel", r#"{"reason":"changed their mind"}"#),
-        refused: (post("/v1/orders/{orderId}/cancel", "{}"), "OrderAlreadyCancelled"),
+        rejected: (post("/v1/orders/{orderId}/cancel", "{}"), "OrderAlreadyCancelled"),
     },
     Recipe {
         command: "payments.create",
@@ -93,7 +93,7 @@ pub const RECIPES: &[Recipe] = &[
             "/v1/payments",
             r#"{"orderId":"{orderId}","amount":"4","currency":"EUR","method":"card","reference":"pi_1"}"#,
         ),
-        refused: (
+        rejected: (
             post(
                 "/v1/payments",
                 r#"{"orderId":"{orderId}","amount":"4","currency":"EUR","method":"card","reference":"pi_1"}"#,
@@ -105,19 +105,19 @@ pub const RECIPES: &[Recipe] = &[
         command: "refunds.create",
         before: &[Step::Call(post("/v1/orders", ORDER))],
         call: post("/v1/refunds", REFUND),
-        refused: (post("/v1/refunds", REFUND), "DuplicateRefund"),
+        rejected: (post("/v1/refunds", REFUND), "DuplicateRefund"),
     },
     Recipe {
         command: "shipments.create",
         before: &[Step::Call(post("/v1/orders", ORDER))],
         call: post("/v1/shipments", SHIPMENT),
-        refused: (post("/v1/shipments", SHIPMENT), "DuplicateShipment"),
+        rejected: (post("/v1/shipments", SHIPMENT), "DuplicateShipment"),
     },
     Recipe {
         command: "shipments.put",
         before: &[Step::Call(post("/v1/orders", ORDER)), Step::Call(post("/v1/shipments", SHIPMENT))],
         call: put("/v1/shipments/{shipmentId}", &[], r#"{"carrier":"DHL","trackingNumber":"JD01"}"#),
-        refused: (put("/v1/shipments/nothing", &[], r#"{"carrier":"DHL"}"#), "ShipmentNotFound"),
+        rejected: (put("/v1/shipments/nothing", &[], r#"{"carrier":"DHL"}"#), "ShipmentNotFound"),
     },
     Recipe {
         command: "stock.put",
@@ -126,13 +126,13 @@ pub const RECIPES: &[Recipe] = &[
             Step::Call(post("/v1/reservations", r#"{"items":[{"sku":"PUT","qty":3}]}"#)),
         ],
         call: put("/v1/stock/PUT", &[], r#"{"onHand":12}"#),
-        refused: (put("/v1/stock/PUT", &[], r#"{"onHand":1}"#), "StockBelowReserved"),
+        rejected: (put("/v1/stock/PUT", &[], r#"{"onHand":1}"#), "StockBelowReserved"),
     },
     Recipe {
         command: "reservations.create",
         before: &[Step::Call(put("/v1/stock/RESERVE", &[], r#"{"onHand":5}"#))],
         call: post("/v1/reservations", r#"{"items":[{"sku":"RESERVE","qty":3}]}"#),
-        refused: (post("/v1/reservations", r#"{"items":[{"sku":"RESERVE","qty":3}]}"#), "InsufficientStock"),
+        rejected: (post("/v1/reservations", r#"{"items":[{"sku":"RESERVE","qty":3}]}"#), "InsufficientStock"),
     },
     Recipe {
         command: "reservations.release",
@@ -141,25 +141,25 @@ pub const RECIPES: &[Recipe] = &[
             Step::Call(post("/v1/reservations", r#"{"items":[{"sku":"RELEASE","qty":3}]}"#)),
         ],
         call: post("/v1/reservations/{reservationId}/release", "{}"),
-        refused: (post("/v1/reservations/{reservationId}/release", "{}"), "ReservationAlreadyReleased"),
+        rejected: (post("/v1/reservations/{reservationId}/release", "{}"), "ReservationAlreadyReleased"),
     },
     Recipe {
         command: "messages.send",
         before: &[Step::Call(post("/v1/orders", ORDER))],
         call: post("/v1/messages", r#"{"orderId":"{orderId}","template":"order-confirmation"}"#),
-        refused: (post("/v1/messages", r#"{"orderId":"ord_0","template":"order-confirmation"}"#), "OrderNotFound"),
+        rejected: (post("/v1/messages", r#"{"orderId":"ord_0","template":"order-confirmation"}"#), "OrderNotFound"),
     },
     Recipe {
         command: "operations.retry",
         before: &[Step::Call(post("/v1/orders", ORDER)), Step::Sql(UNRESOLVED)],
         call: post("/v1/operations/{operationId}/retry", "{}"),
-        refused: (post("/v1/operations/{operationId}/retry", "{}"), "OperationNotUnresolved"),
+        rejected: (post("/v1/operations/{operationId}/retry", "{}"), "OperationNotUnresolved"),
     },
     Recipe {
         command: "operations.resolve",
         before: &[Step::Call(post("/v1/orders", ORDER)), Step::Sql(UNRESOLVED)],
         call: post("/v1/operations/{operationId}/resolve", r#"{"outcome":"abandoned","reason":"a test"}"#),
-        refused: (
+        rejected: (
             post("/v1/operations/{operationId}/resolve", r#"{"outcome":"abandoned","reason":"a test"}"#),
             "OperationNotUnresolved",
         ),
@@ -168,6 +168,6 @@ pub const RECIPES: &[Recipe] = &[
         command: "deliveries.resolve",
         before: &[Step::Call(post("/v1/orders", ORDER)), Step::Sql(SENT)],
         call: DEALT_WITH,
-        refused: (DEALT_WITH, "DeliveryNotStuck"),
+        rejected: (DEALT_WITH, "DeliveryNotStuck"),
     },
 ];

@@ -10,17 +10,17 @@ use serde_json::{Map, Value, json};
 /// The SKUs of all bodies. The second has to be escaped in a path.
 pub const SKUS: [&str; 2] = ["A", "ľ/b"];
 
-/// Members that no command knows.
+/// Fields that no command knows.
 pub const UNKNOWN: [&str; 2] = ["frobnicate", "surplus"];
 
 /// What is wrong with a body that is not valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A required member is missing.
+    /// A required field is missing.
     Missing,
     /// A decimal that must be greater than zero is not.
     Zero,
-    /// There is a member that nobody knows.
+    /// There is a field that nobody knows.
     Unknown,
     /// The currency does not exist.
     Currency,
@@ -39,13 +39,13 @@ pub struct OrderBody {
     pub channel: bool,
     /// The total, which payments may not exceed.
     pub gross: Option<&'static str>,
-    /// A member that is content and nothing more.
+    /// A field that is content and nothing more.
     pub extra: Option<Extra>,
     /// What is wrong with it.
     pub fault: Option<Fault>,
 }
 
-/// Members whose spelling tempts.
+/// Fields whose spelling tempts.
 #[derive(Clone, Copy, Debug)]
 pub enum Extra {
     /// Text that can be escaped, and blanks at its end, which count.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::ask::{Ask, Asked, Kind};
+use super::requests::{Intent, KeyedIntent, Kind};
 use super::rules::{Names, Outcome, Tenant};
 use support::http::Response;
 
@@ -30,7 +30,7 @@ pub struct Scope {
 /// A key that was won.
 #[derive(Clone, Debug)]
 pub struct Claim {
-    pub ask: Ask,
+    pub intent: Intent,
     pub operation: String,
     pub outcome: Outcome,
     /// The answer that was recorded.
@@ -60,17 +60,17 @@ pub fn same<T: PartialEq + std::fmt::Debug>(what: &str, expected: T, found: T) -
     if expected == found { Ok(()) } else { Err(format!("{what}: expected {expected:?}, found {found:?}")) }
 }
 
-impl Asked {
+impl KeyedIntent {
     /// The scope of its key.
     pub fn scope(&self) -> Scope {
-        Scope { client: self.client, command: self.ask.kind, key: self.key.clone() }
+        Scope { client: self.client, command: self.intent.kind, key: self.key.clone() }
     }
 }
 
 impl Claim {
     /// How far the operation is, and its error: as far as its message, where it left one.
     pub fn standing(&self, tenant: &Tenant) -> (&'static str, Option<&'static str>) {
-        if let Outcome::Refused { code, .. } = &self.outcome {
+        if let Outcome::Rejected { code, .. } = &self.outcome {
             return ("failed", Some(*code));
         }
         let message = tenant.messages.iter().find(|message| message.operation == self.operation);
@@ -94,18 +94,18 @@ impl Model {
     ///
     /// # Errors
     /// The first difference.
-    pub fn judge(&mut self, asked: &Asked, answer: &Response) -> Verdict {
-        if asked.ask.kind == Kind::Put && asked.ask.if_match.is_none() && asked.ask.if_none_match.is_none() {
+    pub fn judge(&mut self, keyed: &KeyedIntent, answer: &Response) -> Verdict {
+        if keyed.intent.kind == Kind::Put && keyed.intent.if_match.is_none() && keyed.intent.if_none_match.is_none() {
             return unrecorded(answer, 428, "PreconditionRequired");
         }
-        let scope = asked.scope();
+        let scope = keyed.scope();
         match self.claims.get(&scope) {
-            Some(claim) if claim.age != Age::Forgotten => claim.answer_again(asked, answer),
+            Some(claim) if claim.age != Age::Forgotten => claim.answer_again(keyed, answer),
             Some(_) => {
                 self.forget(&scope);
-                self.execute(asked, answer)
+                self.execute(keyed, answer)
             }
-            None => self.execute(asked, answer),
+            None => self.execute(keyed, answer),
         }
     }
 
@@ -115,26 +115,26 @@ impl Model {
         self.tenants[TENANT_OF[scope.client]].messages.retain(|message| message.operation != claim.operation);
     }
 
-    fn execute(&mut self, asked: &Asked, answer: &Response) -> Verdict {
+    fn execute(&mut self, keyed: &KeyedIntent, answer: &Response) -> Verdict {
         let body = answer.json();
         let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
         let link = text(&body["links"]["operation"]);
         let operation = link.strip_prefix("/v1/operations/").unwrap_or("").to_owned();
-        // A refusal may name an order that exists.
-        let made = if answer.status.is_success() { text(&body[asked.ask.kind.id_field()]) } else { String::new() };
-        let names = Names { made, operation: operation.clone(), client: asked.client };
+        // A rejection may name an order that exists.
+        let made = if answer.status.is_success() { text(&body[keyed.intent.kind.id_field()]) } else { String::new() };
+        let names = Names { made, operation: operation.clone(), client: keyed.client };
         self.is_new_name(&operation, "op_")?;
-        let outcome = self.tenants[TENANT_OF[asked.client]].execute(&asked.ask, &names);
-        first_answer(asked, &outcome, &operation, answer)?;
+        let outcome = self.tenants[TENANT_OF[keyed.client]].execute(&keyed.intent, &names);
+        first_answer(keyed, &outcome, &operation, answer)?;
         let claim = Claim {
-            ask: asked.ask.clone(),
+            intent: keyed.intent.clone(),
             operation,
             outcome,
             first: answer.clone(),
             age: Age::Live,
             is_body_dropped: false,
         };
-        self.claims.insert(asked.scope(), claim);
+        self.claims.insert(keyed.scope(), claim);
         Ok(())
     }
 
@@ -145,14 +145,15 @@ impl Model {
 }
 
 impl Claim {
-    fn answer_again(&self, asked: &Asked, answer: &Response) -> Verdict {
-        if asked.ask != self.ask {
+    fn answer_again(&self, keyed: &KeyedIntent, answer: &Response) -> Verdict {
+        if keyed.intent != self.intent {
             unrecorded(answer, 409, "IdempotencyKeyConflict")?;
-            let differing = if self.age == Age::Live { differing_members(&self.ask, &asked.ask) } else { Vec::new() };
+            let differing =
+                if self.age == Age::Live { differing_fields(&self.intent, &keyed.intent) } else { Vec::new() };
             let details = answer.json()["details"].clone();
             let pointers: Vec<Value> =
                 details.as_array().into_iter().flatten().map(|detail| detail["pointer"].clone()).collect();
-            return same("the members that differ", differing, pointers);
+            return same("the fields that differ", differing, pointers);
         }
         if self.age == Age::Spent {
             unrecorded(answer, 409, "IdempotencyKeyExpired")?;
@@ -171,15 +172,15 @@ impl Claim {
         let operation = format!("/v1/operations/{}", self.operation);
         match &self.outcome {
             Outcome::Done { .. } => json!({"self": self.first.json()["links"]["self"], "operation": operation}),
-            Outcome::Refused { .. } => json!({ "operation": operation }),
+            Outcome::Rejected { .. } => json!({ "operation": operation }),
         }
     }
 }
 
-/// The pointers of the top-level members that are not the same in both bodies.
-fn differing_members(first: &Ask, second: &Ask) -> Vec<Value> {
-    let members = |ask: &Ask| ask.body.as_object().expect("a body is an object").clone();
-    let (first, second) = (members(first), members(second));
+/// The pointers of the top-level fields that are not the same in both bodies.
+fn differing_fields(first: &Intent, second: &Intent) -> Vec<Value> {
+    let fields = |intent: &Intent| intent.body.as_object().expect("a body is an object").clone();
+    let (first, second) = (fields(first), fields(second));
     let mut names: Vec<&String> = first.keys().chain(second.keys()).collect();
     names.sort_unstable();
     names.dedup();
@@ -187,12 +188,12 @@ fn differing_members(first: &Ask, second: &Ask) -> Vec<Value> {
     names.into_iter().map(|name| Value::from(format!("/{name}"))).collect()
 }
 
-/// The answer to a try that was executed, or refused by the rules.
-fn first_answer(asked: &Asked, outcome: &Outcome, operation: &str, answer: &Response) -> Verdict {
+/// The answer to a try that was executed, or rejected by the rules.
+fn first_answer(keyed: &KeyedIntent, outcome: &Outcome, operation: &str, answer: &Response) -> Verdict {
     match outcome {
         Outcome::Done { status, state, id, .. } => {
             same("the status", (*status, None), (answer.status.as_u16(), answer.json()["error"].as_str()))?;
-            let kind = asked.ask.kind;
+            let kind = keyed.intent.kind;
             let location = own_path(kind, id);
             let links = json!({"self": location, "operation": format!("/v1/operations/{operation}")});
             let mut body = json!({"status": state, "operationId": operation, "links": links});
@@ -202,15 +203,15 @@ fn first_answer(asked: &Asked, outcome: &Outcome, operation: &str, answer: &Resp
             let location = (*status == 201).then_some(location.as_str());
             same("Location", location, answer.header("location"))?;
         }
-        Outcome::Refused { status, code, order } => {
+        Outcome::Rejected { status, code, order } => {
             problem(answer, *status, code)?;
             let body = answer.json();
             same("orderId", order.as_deref(), body["orderId"].as_str())?;
-            same("the key in the problem", Some(asked.key.as_str()), body["idempotencyKey"].as_str())?;
+            same("the key in the problem", Some(keyed.key.as_str()), body["idempotencyKey"].as_str())?;
             same("Location", None, answer.header("location"))?;
         }
     }
-    same("Idempotency-Key", Some(asked.key.as_str()), answer.header("idempotency-key"))?;
+    same("Idempotency-Key", Some(keyed.key.as_str()), answer.header("idempotency-key"))?;
     same("Idempotent-Replayed", Some("false"), answer.header("idempotent-replayed"))?;
     same("Idempotency-Expires is there", true, answer.header("idempotency-expires").is_some())
 }

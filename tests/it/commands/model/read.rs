@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 
 use super::body::SKUS;
 use super::contract::{Age, Verdict, problem, same, unrecorded};
-use super::play::{ApiKey, Play};
+use super::resolve;
 use super::rules::{Order, Outcome, decimal};
+use super::runner::{ApiKey, Runner};
 use super::spelling::Spelling;
 use super::step::{Broken, Read, Rights};
-use super::wish;
 use support::http::{Response, send};
 
-impl Play<'_, '_> {
-    /// A request that is refused before the claim: that it leaves nothing is seen in the rows at
+impl Runner<'_, '_> {
+    /// A request that is rejected before the claim: that it leaves nothing is seen in the rows at
     /// the end.
     pub(super) async fn broken(&mut self, client: usize, broken: Broken) -> Verdict {
         let ApiKey { caller, rights } = self.api_keys[client][0].clone();
@@ -32,7 +32,7 @@ impl Play<'_, '_> {
             Broken::BlankKey => (json(request.header("Idempotency-Key", " "), order), 400, "IdempotencyKeyInvalid"),
             Broken::TwoKeys => (json(keyed(keyed(request)), order), 400, "IdempotencyKeyInvalid"),
             Broken::NotJson => (json(keyed(request), "{\"customerId\":"), 400, "MalformedRequest"),
-            Broken::TwiceTheMember => (json(keyed(request), twice), 400, "MalformedRequest"),
+            Broken::DuplicateField => (json(keyed(request), twice), 400, "MalformedRequest"),
             Broken::PlainText => {
                 (keyed(request).header("Content-Type", "text/plain").body(order), 415, "UnsupportedMediaType")
             }
@@ -64,10 +64,10 @@ impl Play<'_, '_> {
 
     fn path(&self, client: usize, read: Read) -> Option<String> {
         Some(match read {
-            Read::Order(name) => format!("/v1/orders/{}", wish::order_id(&self.model, client, name)),
+            Read::Order(name) => format!("/v1/orders/{}", resolve::order_id(&self.model, client, name)),
             Read::Orders => "/v1/orders?limit=100".to_owned(),
             Read::Stock(sku) => format!("/v1/stock/{}", Spelling::default().segment(SKUS[sku])),
-            Read::Reservation(nth) => format!("/v1/reservations/{}", wish::reservation_id(&self.model, client, nth)),
+            Read::Reservation(nth) => format!("/v1/reservations/{}", resolve::reservation_id(&self.model, client, nth)),
             Read::Payment(nth) => {
                 let payment = self.model.tenant(client).payments.get(nth);
                 format!("/v1/payments/{}", payment.map_or("pay_nobody", |payment| payment.id.as_str()))
@@ -91,7 +91,7 @@ impl Play<'_, '_> {
     fn compare(&self, client: usize, read: Read, answer: &Response) -> Verdict {
         let tenant = self.model.tenant(client);
         match read {
-            Read::Order(name) => match tenant.order(&wish::order_id(&self.model, client, name)) {
+            Read::Order(name) => match tenant.order(&resolve::order_id(&self.model, client, name)) {
                 Some(order) => shows_order(order, answer),
                 None => problem(answer, 404, "OrderNotFound"),
             },
@@ -107,7 +107,7 @@ impl Play<'_, '_> {
                 Some(on_hand) => shows_stock(*on_hand, tenant.reserved(SKUS[sku]), answer),
                 None => problem(answer, 404, "SkuNotFound"),
             },
-            Read::Reservation(nth) => match tenant.reservation(&wish::reservation_id(&self.model, client, nth)) {
+            Read::Reservation(nth) => match tenant.reservation(&resolve::reservation_id(&self.model, client, nth)) {
                 Some(reservation) => {
                     let body = answer.json();
                     let found = (body["status"].as_str(), body["orderId"].as_str());
@@ -148,9 +148,9 @@ impl Play<'_, '_> {
             return if by_key { same("the operation", None, found) } else { problem(answer, 404, "OperationNotFound") };
         };
         let (status, error) = claim.standing(&self.model.tenants[super::contract::TENANT_OF[client]]);
-        let (Outcome::Done { order, .. } | Outcome::Refused { order, .. }) = &claim.outcome;
+        let (Outcome::Done { order, .. } | Outcome::Rejected { order, .. }) = &claim.outcome;
         let found = found.unwrap_or_default();
-        let told = ["operationId", "command", "status", "error", "orderId"].map(|member| found[member].clone());
+        let told = ["operationId", "command", "status", "error", "orderId"].map(|field| found[field].clone());
         let name = scope.command.name();
         same("the operation", [json!(claim.operation), json!(name), json!(status), json!(error), json!(order)], told)
     }
@@ -164,7 +164,7 @@ fn shows_order(order: &Order, answer: &Response) -> Verdict {
     let body = answer.json();
     let tag = format!("\"{}\"", order.version);
     same("ETag", Some(tag.as_str()), answer.header("etag"))?;
-    let told = ["orderId", "status", "paidAmount", "operationId"].map(|member| text(&body[member]));
+    let told = ["orderId", "status", "paidAmount", "operationId"].map(|field| text(&body[field]));
     let paid = order.paid.normalize().to_string();
     same("the order", [order.id.clone(), order.status.to_owned(), paid, order.operation.clone()], told)?;
     shows_all(&order.body, &body)
@@ -180,12 +180,12 @@ fn shows_all(sent: &Value, found: &Value) -> Verdict {
             same("the number of elements", sent.len(), all.len())?;
             sent.iter().zip(all).try_for_each(|(sent, found)| shows_all(sent, found))
         }
-        _ => same("a member", sent, found),
+        _ => same("a field", sent, found),
     }
 }
 
 fn shows_stock(on_hand: Decimal, reserved: Decimal, answer: &Response) -> Verdict {
     let body = answer.json();
-    let told = ["onHand", "reserved", "available"].map(|member| decimal(&body[member]));
+    let told = ["onHand", "reserved", "available"].map(|field| decimal(&body[field]));
     same("the stock", [on_hand, reserved, on_hand - reserved], told)
 }

@@ -6,19 +6,19 @@ use super::body::{Extra, OrderBody};
 use super::contract::Age;
 use super::prove;
 use super::spelling::{Spelling, Twist};
-use super::step::{Content, Expires, OrderName, Precondition, Read, Rights, Step, Try, Wish};
+use super::step::{Content, Draft, Expires, OrderName, Precondition, Read, Rights, Step, Try};
 use support::world::{World, on_both_databases};
 
 fn smallest(external: Option<usize>) -> OrderBody {
     OrderBody { currency: "EUR", lines: vec![(0, "1")], external, channel: true, gross: None, extra: None, fault: None }
 }
 
-fn order(external: Option<usize>) -> Wish {
-    Wish::Create(smallest(external))
+fn order(external: Option<usize>) -> Draft {
+    Draft::Create(smallest(external))
 }
 
-fn new(client: usize, key: usize, wish: Wish) -> Try {
-    Try::New { client, slot: 0, key, wish, spelling: Spelling::default() }
+fn new(client: usize, key: usize, draft: Draft) -> Try {
+    Try::New { client, slot: 0, key, draft, spelling: Spelling::default() }
 }
 
 fn again(nth: usize) -> Try {
@@ -26,7 +26,7 @@ fn again(nth: usize) -> Try {
 }
 
 on_both_databases! {
-    /// Two orders at once, one of which a third order repeats: the refusal names an order, and
+    /// Two orders at once, one of which a third order repeats: the rejection names an order, and
     /// makes none.
     async fn a_duplicate_after_a_race_links_to_the_right_order(world: World) {
         prove(&world, &[
@@ -35,13 +35,13 @@ on_both_databases! {
         ]);
     }
 
-    /// In the open bag too, the order of members and the spelling of numbers make no other order.
+    /// In the open bag too, the order of fields and the spelling of numbers make no other order.
     async fn an_unchanged_order_is_recognised_in_any_notation_of_its_extensions(world: World) {
-        let put = |precondition, content| Wish::Put { order: OrderName::Chosen(0), precondition, content };
+        let put = |precondition, content| Draft::Put { order: OrderName::Chosen(0), precondition, content };
         let sent = Content::Of(OrderBody { extra: Some(Extra::BagOfNumber), ..smallest(None) });
         let spelling = Spelling::of([Twist::Reversed, Twist::ZerosInNumbers]);
         prove(&world, &[
-            Step::Try(Try::New { client: 0, slot: 0, key: 0, wish: put(Precondition::Absent, sent), spelling }),
+            Step::Try(Try::New { client: 0, slot: 0, key: 0, draft: put(Precondition::Absent, sent), spelling }),
             Step::Try(new(0, 1, put(Precondition::Stale, Content::AsItStands))),
             Step::Try(new(0, 2, put(Precondition::Present, Content::AsItStands))),
         ]);
@@ -67,10 +67,10 @@ on_both_databases! {
     /// What a cancel gives back, somebody else can reserve; the right to ask for it is looked at
     /// each time.
     async fn a_cancellation_releases_the_reservations(world: World) {
-        let reserve = |order| Wish::Reserve { lines: vec![(0, "2")], order, expires: Some(Expires::Future) };
-        let cancel = Wish::Cancel { order: OrderName::Nth(0), reason: true };
+        let reserve = |order| Draft::Reserve { lines: vec![(0, "2")], order, expires: Some(Expires::Future) };
+        let cancel = Draft::Cancel { order: OrderName::Nth(0), reason: true };
         prove(&world, &[
-            Step::Try(new(0, 0, Wish::Stock { sku: 0, on_hand: "2.5" })),
+            Step::Try(new(0, 0, Draft::Stock { sku: 0, on_hand: "2.5" })),
             Step::Try(new(0, 0, order(None))),
             Step::Try(new(0, 0, reserve(Some(OrderName::Nth(0))))),
             Step::Try(new(1, 0, reserve(None))),

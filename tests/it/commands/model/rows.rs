@@ -164,7 +164,7 @@ fn operations(from: &Expected<'_>) -> Vec<Value> {
     let own = from.model.claims.iter().filter(|(scope, _)| TENANT_OF[scope.client] == from.number);
     own.map(|(scope, claim)| {
         let (status, error) = claim.standing(from.tenant);
-        let (Outcome::Done { order, .. } | Outcome::Refused { order, .. }) = &claim.outcome;
+        let (Outcome::Done { order, .. } | Outcome::Rejected { order, .. }) = &claim.outcome;
         json!({"client_id": from.names.clients[scope.client], "command": scope.command.name(),
             "idempotency_key": scope.key, "operation_id": claim.operation, "status": status, "error": error,
             "order_id": order, "reply_status": claim.first.status.as_u16(),

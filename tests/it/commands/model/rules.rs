@@ -6,7 +6,7 @@ use std::str::FromStr;
 use rust_decimal::Decimal;
 use serde_json::Value;
 
-use super::ask::{Ask, Kind};
+use super::requests::{Intent, Kind};
 
 /// What one tenant has.
 #[derive(Clone, Debug, Default)]
@@ -71,7 +71,7 @@ pub struct Message {
     pub kind: &'static str,
     pub position: i64,
     /// `waiting`, `withdrawn`, `delivered`, `refused`, or `parked` behind an export that was
-    /// refused.
+    /// rejected.
     pub state: &'static str,
 }
 
@@ -81,7 +81,7 @@ pub enum Outcome {
     /// The command was executed.
     Done { status: u16, state: &'static str, id: String, order: Option<String> },
     /// The rules say no.
-    Refused { status: u16, code: &'static str, order: Option<String> },
+    Rejected { status: u16, code: &'static str, order: Option<String> },
 }
 
 /// The names that only the service can give.
@@ -101,8 +101,8 @@ pub fn decimal(value: &Value) -> Decimal {
     Decimal::from_str(text).expect("the plain form has valid decimals").normalize()
 }
 
-fn refused(status: u16, code: &'static str, order: Option<&str>) -> Outcome {
-    Outcome::Refused { status, code, order: order.map(str::to_owned) }
+fn rejected(status: u16, code: &'static str, order: Option<&str>) -> Outcome {
+    Outcome::Rejected { status, code, order: order.map(str::to_owned) }
 }
 
 fn order_done(status: u16, state: &'static str, id: &str) -> Outcome {
@@ -116,21 +116,21 @@ const A_MAIL: &str = "message.requested";
 pub const EXPORTS: [&str; 2] = ["order.created", "order.replaced"];
 
 impl Tenant {
-    /// Carries a command out, or says why not. A refusal changes nothing.
-    pub fn execute(&mut self, ask: &Ask, names: &Names) -> Outcome {
-        if ask.invalid {
-            return refused(400, "InvalidRequest", None);
+    /// Carries a command out, or says why not. A rejection changes nothing.
+    pub fn execute(&mut self, intent: &Intent, names: &Names) -> Outcome {
+        if intent.invalid {
+            return rejected(400, "InvalidRequest", None);
         }
-        match ask.kind {
-            Kind::Create => self.create(&names.made, ask, names),
-            Kind::Put if ask.if_none_match.is_some() => self.create(&ask.target, ask, names),
-            Kind::Put => self.replace(ask, names),
-            Kind::Cancel => self.cancel(ask, names),
-            Kind::Pay => self.pay(ask, names),
-            Kind::Stock => self.put_stock(ask),
-            Kind::Reserve => self.reserve(ask, names),
-            Kind::Release => self.release(&ask.target),
-            Kind::Send => self.send(ask, names),
+        match intent.kind {
+            Kind::Create => self.create(&names.made, intent, names),
+            Kind::Put if intent.if_none_match.is_some() => self.create(&intent.target, intent, names),
+            Kind::Put => self.replace(intent, names),
+            Kind::Cancel => self.cancel(intent, names),
+            Kind::Pay => self.pay(intent, names),
+            Kind::Stock => self.put_stock(intent),
+            Kind::Reserve => self.reserve(intent, names),
+            Kind::Release => self.release(&intent.target),
+            Kind::Send => self.send(intent, names),
         }
     }
 
@@ -146,25 +146,25 @@ impl Tenant {
         self.orders.iter_mut().find(|order| order.id == id).expect("the order was looked at before")
     }
 
-    fn create(&mut self, id: &str, ask: &Ask, names: &Names) -> Outcome {
+    fn create(&mut self, id: &str, intent: &Intent, names: &Names) -> Outcome {
         if self.order(id).is_some() {
-            return refused(412, "PreconditionFailed", Some(id));
+            return rejected(412, "PreconditionFailed", Some(id));
         }
         let same = |order: &&Order| {
-            ask.shop_order() == order.external.as_deref().map(|external| (order.channel.as_str(), external))
+            intent.shop_order() == order.external.as_deref().map(|external| (order.channel.as_str(), external))
         };
-        if ask.shop_order().is_some()
+        if intent.shop_order().is_some()
             && let Some(existing) = self.orders.iter().find(same)
         {
-            return refused(409, "DuplicateOrder", Some(&existing.id));
+            return rejected(409, "DuplicateOrder", Some(&existing.id));
         }
         self.orders.push(Order {
             id: id.to_owned(),
             client: names.client,
             operation: names.operation.clone(),
-            body: ask.body.clone(),
-            channel: ask.text("channel").to_owned(),
-            external: ask.body["externalOrderId"].as_str().map(str::to_owned),
+            body: intent.body.clone(),
+            channel: intent.text("channel").to_owned(),
+            external: intent.body["externalOrderId"].as_str().map(str::to_owned),
             status: "accepted",
             paid: Decimal::ZERO,
             version: 1,
@@ -173,41 +173,41 @@ impl Tenant {
         order_done(201, "accepted", id)
     }
 
-    fn replace(&mut self, ask: &Ask, names: &Names) -> Outcome {
-        let id = ask.target.as_str();
-        let Some(old) = self.order(id).cloned() else { return refused(412, "PreconditionFailed", Some(id)) };
-        if old.body == ask.body && old.status != "rejected" {
+    fn replace(&mut self, intent: &Intent, names: &Names) -> Outcome {
+        let id = intent.target.as_str();
+        let Some(old) = self.order(id).cloned() else { return rejected(412, "PreconditionFailed", Some(id)) };
+        if old.body == intent.body && old.status != "rejected" {
             return order_done(200, old.status, id);
         }
-        if ask.if_match.as_deref() != Some("*") && ask.if_match != Some(format!("\"{}\"", old.version)) {
-            return refused(412, "PreconditionFailed", Some(id));
+        if intent.if_match.as_deref() != Some("*") && intent.if_match != Some(format!("\"{}\"", old.version)) {
+            return rejected(412, "PreconditionFailed", Some(id));
         }
         let external = old.external.as_deref();
-        if (old.channel.as_str(), external) != (ask.text("channel"), ask.body["externalOrderId"].as_str()) {
-            return refused(409, "OrderIdentityFixed", Some(id));
+        if (old.channel.as_str(), external) != (intent.text("channel"), intent.body["externalOrderId"].as_str()) {
+            return rejected(409, "OrderIdentityFixed", Some(id));
         }
         if !["accepted", "rejected"].contains(&old.status) {
-            return refused(409, "OrderNotReplaceable", Some(id));
+            return rejected(409, "OrderNotReplaceable", Some(id));
         }
-        if old.paid > Decimal::ZERO && old.body["currency"] != ask.body["currency"] {
-            return refused(409, "CurrencyMismatch", Some(id));
+        if old.paid > Decimal::ZERO && old.body["currency"] != intent.body["currency"] {
+            return rejected(409, "CurrencyMismatch", Some(id));
         }
-        if ask.body["totals"].is_object() && decimal(&ask.body["totals"]["gross"]) < old.paid {
-            return refused(409, "Overpayment", Some(id));
+        if intent.body["totals"].is_object() && decimal(&intent.body["totals"]["gross"]) < old.paid {
+            return rejected(409, "Overpayment", Some(id));
         }
         let withdrawn = self.withdraw_export(id);
         if withdrawn.is_none() && old.status != "rejected" {
-            return refused(409, "OrderNotReplaceable", Some(id));
+            return rejected(409, "OrderNotReplaceable", Some(id));
         }
         let order = self.order_mut(id);
-        order.body = ask.body.clone();
+        order.body = intent.body.clone();
         order.operation.clone_from(&names.operation);
         order.status = "accepted";
         order.version += 1;
         if let Some(position) = withdrawn {
             self.tell("order.created", id, position, names);
         } else {
-            // What was held back when the ERP refused the order comes after the new export.
+            // What was held back when the ERP rejected the order comes after the new export.
             let held_back = |message: &&mut Message| message.order == id && message.state == "parked";
             self.messages.iter_mut().filter(held_back).for_each(|message| message.state = "waiting");
             self.tell("order.replaced", id, 1, names);
@@ -215,11 +215,11 @@ impl Tenant {
         order_done(200, "accepted", id)
     }
 
-    fn cancel(&mut self, ask: &Ask, names: &Names) -> Outcome {
-        let id = ask.target.as_str();
-        let Some(old) = self.order(id).cloned() else { return refused(404, "OrderNotFound", None) };
+    fn cancel(&mut self, intent: &Intent, names: &Names) -> Outcome {
+        let id = intent.target.as_str();
+        let Some(old) = self.order(id).cloned() else { return rejected(404, "OrderNotFound", None) };
         match old.status {
-            "cancelled" | "cancelling" => return refused(409, "OrderAlreadyCancelled", Some(id)),
+            "cancelled" | "cancelling" => return rejected(409, "OrderAlreadyCancelled", Some(id)),
             _ => {}
         }
         let state = if self.withdraw(id) { "cancelled" } else { "cancelling" };
@@ -238,10 +238,10 @@ impl Tenant {
     }
 
     /// Withdraws the order's open messages, provided that the ERP was not asked for the order yet,
-    /// or has refused it.
+    /// or has rejected it.
     fn withdraw(&mut self, order: &str) -> bool {
-        let is_refused = self.order_mut(order).status == "rejected";
-        let not_asked = self.withdraw_export(order).is_some() || is_refused;
+        let is_rejected = self.order_mut(order).status == "rejected";
+        let not_asked = self.withdraw_export(order).is_some() || is_rejected;
         if not_asked {
             let waits = |message: &&mut Message| {
                 message.order == order && ["waiting", "parked"].contains(&message.state) && message.kind != A_MAIL
@@ -265,23 +265,23 @@ impl Tenant {
         self.messages.push(Message { operation, order, kind, position, state: "waiting" });
     }
 
-    fn pay(&mut self, ask: &Ask, names: &Names) -> Outcome {
-        let id = ask.text("orderId");
-        let Some(order) = self.order(id).cloned() else { return refused(404, "OrderNotFound", None) };
+    fn pay(&mut self, intent: &Intent, names: &Names) -> Outcome {
+        let id = intent.text("orderId");
+        let Some(order) = self.order(id).cloned() else { return rejected(404, "OrderNotFound", None) };
         if !["accepted", "confirmed", "cancelling"].contains(&order.status) {
-            return refused(409, "OrderClosed", Some(id));
+            return rejected(409, "OrderClosed", Some(id));
         }
-        let reference = ask.body["reference"].as_str();
+        let reference = intent.body["reference"].as_str();
         let same = |payment: &Payment| payment.order == id && payment.reference.as_deref() == reference;
         if reference.is_some() && self.payments.iter().any(same) {
-            return refused(409, "DuplicatePayment", Some(id));
+            return rejected(409, "DuplicatePayment", Some(id));
         }
-        if order.body["currency"] != ask.body["currency"] {
-            return refused(409, "CurrencyMismatch", Some(id));
+        if order.body["currency"] != intent.body["currency"] {
+            return rejected(409, "CurrencyMismatch", Some(id));
         }
-        let paid = order.paid + decimal(&ask.body["amount"]);
+        let paid = order.paid + decimal(&intent.body["amount"]);
         if order.body["totals"].is_object() && paid > decimal(&order.body["totals"]["gross"]) {
-            return refused(409, "Overpayment", Some(id));
+            return rejected(409, "Overpayment", Some(id));
         }
         let changed = self.order_mut(id);
         changed.paid = paid;
@@ -291,28 +291,28 @@ impl Tenant {
             operation: names.operation.clone(),
             order: id.to_owned(),
             reference: reference.map(str::to_owned),
-            body: ask.body.clone(),
+            body: intent.body.clone(),
         });
         self.tell("payment.received", id, order.version + 1, names);
         let (id, order) = (names.made.clone(), Some(id.to_owned()));
         Outcome::Done { status: 201, state: "received", id, order }
     }
 
-    fn send(&mut self, ask: &Ask, names: &Names) -> Outcome {
-        let id = ask.text("orderId");
-        let Some(order) = self.order(id).cloned() else { return refused(404, "OrderNotFound", None) };
+    fn send(&mut self, intent: &Intent, names: &Names) -> Outcome {
+        let id = intent.text("orderId");
+        let Some(order) = self.order(id).cloned() else { return rejected(404, "OrderNotFound", None) };
         if !order.body["customer"]["email"].is_string() {
-            return refused(409, "NoRecipient", Some(id));
+            return rejected(409, "NoRecipient", Some(id));
         }
-        if ask.text("template") == "payment-received" && order.paid.is_zero() {
-            return refused(409, "NothingPaid", Some(id));
+        if intent.text("template") == "payment-received" && order.paid.is_zero() {
+            return rejected(409, "NothingPaid", Some(id));
         }
         self.mails.push(Mail {
             id: names.made.clone(),
             operation: names.operation.clone(),
             order: id.to_owned(),
-            template: ask.text("template").to_owned(),
-            locale: ask.body["locale"].as_str().unwrap_or("en").to_owned(),
+            template: intent.text("template").to_owned(),
+            locale: intent.body["locale"].as_str().unwrap_or("en").to_owned(),
         });
         self.tell(A_MAIL, id, order.version + 1, names);
         let (id, order) = (names.made.clone(), Some(id.to_owned()));
@@ -325,41 +325,41 @@ impl Tenant {
         holding.flat_map(|reservation| &reservation.lines).filter(|(of, _)| of == sku).map(|(_, qty)| qty).sum()
     }
 
-    fn put_stock(&mut self, ask: &Ask) -> Outcome {
-        let (sku, on_hand) = (ask.target.clone(), decimal(&ask.body["onHand"]));
+    fn put_stock(&mut self, intent: &Intent) -> Outcome {
+        let (sku, on_hand) = (intent.target.clone(), decimal(&intent.body["onHand"]));
         if on_hand < self.reserved(&sku) {
-            return refused(409, "StockBelowReserved", None);
+            return rejected(409, "StockBelowReserved", None);
         }
         let known = self.stock.insert(sku.clone(), on_hand);
         let status = if known.is_none() { 201 } else { 200 };
         Outcome::Done { status, state: "stored", id: sku, order: None }
     }
 
-    fn reserve(&mut self, ask: &Ask, names: &Names) -> Outcome {
-        let order = ask.body["orderId"].as_str();
+    fn reserve(&mut self, intent: &Intent, names: &Names) -> Outcome {
+        let order = intent.body["orderId"].as_str();
         if let Some(id) = order {
             match self.order(id).map(|order| order.status) {
-                None => return refused(404, "OrderNotFound", None),
+                None => return rejected(404, "OrderNotFound", None),
                 Some("accepted" | "confirmed") => {}
-                Some(_) => return refused(409, "OrderClosed", order),
+                Some(_) => return rejected(409, "OrderClosed", order),
             }
         }
-        let items = ask.body["items"].as_array().expect("a valid body has items");
+        let items = intent.body["items"].as_array().expect("a valid body has items");
         let lines: Vec<(String, Decimal)> =
             items.iter().map(|item| (item["sku"].as_str().unwrap_or("").to_owned(), decimal(&item["qty"]))).collect();
         let lacks = |sku: &String| {
-            let asked: Decimal = lines.iter().filter(|(of, _)| of == sku).map(|(_, qty)| qty).sum();
-            self.stock.get(sku).is_none_or(|on_hand| asked > on_hand - self.reserved(sku))
+            let keyed: Decimal = lines.iter().filter(|(of, _)| of == sku).map(|(_, qty)| qty).sum();
+            self.stock.get(sku).is_none_or(|on_hand| keyed > on_hand - self.reserved(sku))
         };
         if lines.iter().any(|(sku, _)| lacks(sku)) {
-            return refused(409, "InsufficientStock", order);
+            return rejected(409, "InsufficientStock", order);
         }
         self.reservations.push(Reservation {
             id: names.made.clone(),
             operation: names.operation.clone(),
             order: order.map(str::to_owned),
             lines,
-            may_expire: ask.body["expiresAt"].is_string(),
+            may_expire: intent.body["expiresAt"].is_string(),
             state: "reserved",
         });
         let (id, order) = (names.made.clone(), order.map(str::to_owned));
@@ -368,10 +368,10 @@ impl Tenant {
 
     fn release(&mut self, id: &str) -> Outcome {
         let Some(found) = self.reservations.iter_mut().find(|reservation| reservation.id == id) else {
-            return refused(404, "ReservationNotFound", None);
+            return rejected(404, "ReservationNotFound", None);
         };
         if found.state != "reserved" {
-            return refused(409, "ReservationAlreadyReleased", found.order.as_deref());
+            return rejected(409, "ReservationAlreadyReleased", found.order.as_deref());
         }
         found.state = "released";
         let order = found.order.clone();

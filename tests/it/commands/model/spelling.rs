@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 /// One way to write the same thing differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Twist {
-    /// Members in the reverse order.
+    /// Fields in the reverse order.
     Reversed,
     /// White space between all tokens.
     Blanks,
@@ -27,7 +27,7 @@ pub enum Twist {
     Exponents,
     /// Currency codes in lower case.
     LowerCase,
-    /// Optional members that are absent as `null`.
+    /// Optional fields that are absent as `null`.
     Nulls,
     /// Default values written out.
     Defaults,
@@ -69,9 +69,9 @@ pub fn any_spelling() -> BoxedStrategy<Spelling> {
     prop_oneof![2 => plain, 3 => twisted].boxed()
 }
 
-/// Members that are decimals, wherever they stand outside the open bag.
+/// Fields that are decimals, wherever they stand outside the open bag.
 const DECIMALS: [&str; 4] = ["qty", "onHand", "amount", "gross"];
-/// Members that are instants.
+/// Fields that are instants.
 const INSTANTS: [&str; 1] = ["expiresAt"];
 /// The open bag, in which every value is content.
 const BAG: &str = "extensions";
@@ -106,7 +106,7 @@ impl Spelling {
     }
 
     /// A body in the plain form, as JSON text; `None` for a body that may be left out and is.
-    /// `optional` are the members that a body of this command may have and that are `null` when
+    /// `optional` are the fields that a body of this command may have and that are `null` when
     /// they are absent; `defaults` those of an order.
     pub fn body(&self, body: &Value, optional: &[&str], is_order: bool) -> Option<String> {
         let mut body = body.clone();
@@ -117,9 +117,9 @@ impl Spelling {
             write_defaults(&mut body);
         }
         if self.has(Twist::Nulls) {
-            let members = body.as_object_mut().expect("a body is an object");
+            let fields = body.as_object_mut().expect("a body is an object");
             for name in optional {
-                members.entry(*name).or_insert(Value::Null);
+                fields.entry(*name).or_insert(Value::Null);
             }
         }
         let mut text = String::new();
@@ -130,19 +130,19 @@ impl Spelling {
     fn write(&self, text: &mut String, name: &str, value: &Value, in_bag: bool) {
         let blank = if self.has(Twist::Blanks) { "\r\n\t " } else { "" };
         match value {
-            Value::Object(members) => {
-                let mut members: Vec<(&String, &Value)> = members.iter().collect();
+            Value::Object(fields) => {
+                let mut fields: Vec<(&String, &Value)> = fields.iter().collect();
                 if self.has(Twist::Reversed) {
-                    members.reverse();
+                    fields.reverse();
                 }
                 text.push('{');
-                for (index, (member, value)) in members.into_iter().enumerate() {
+                for (index, (field, value)) in fields.into_iter().enumerate() {
                     text.push_str(if index > 0 { "," } else { "" });
                     text.push_str(blank);
-                    self.write_string(text, member);
+                    self.write_string(text, field);
                     text.push_str(blank);
                     text.push(':');
-                    self.write(text, member, value, in_bag || member == BAG);
+                    self.write(text, field, value, in_bag || field == BAG);
                 }
                 text.push_str(blank);
                 text.push('}');

@@ -15,7 +15,7 @@ pub enum Step {
     Try(Try),
     /// Two commands are sent at the same time.
     Concurrent(Try, Try),
-    /// A request that is refused before the claim.
+    /// A request that is rejected before the claim.
     Broken { client: usize, broken: Broken },
     /// An API key gets other rights, or its own back.
     Rights { client: usize, slot: usize, rights: Rights },
@@ -35,7 +35,7 @@ pub enum Step {
 #[derive(Clone, Debug)]
 pub enum Try {
     /// By one of the two API keys of a client, under one of few idempotency keys.
-    New { client: usize, slot: usize, key: usize, wish: Wish, spelling: Spelling },
+    New { client: usize, slot: usize, key: usize, draft: Draft, spelling: Spelling },
     /// The n-th try again, under the same key, in any spelling; by another client where one is
     /// named.
     Again { nth: usize, client: Option<usize>, slot: usize, spelling: Spelling },
@@ -45,7 +45,7 @@ pub enum Try {
 
 /// What a client wants.
 #[derive(Clone, Debug)]
-pub enum Wish {
+pub enum Draft {
     Create(OrderBody),
     Put { order: OrderName, precondition: Precondition, content: Content },
     Cancel { order: OrderName, reason: bool },
@@ -99,14 +99,14 @@ pub enum Expires {
     Future,
 }
 
-/// Requests that are refused before the claim. None of them may leave a trace.
+/// Requests that are rejected before the claim. None of them may leave a trace.
 #[derive(Clone, Copy, Debug)]
 pub enum Broken {
     NoKey,
     BlankKey,
     TwoKeys,
     NotJson,
-    TwiceTheMember,
+    DuplicateField,
     PlainText,
     NoApiKey,
 }
@@ -154,9 +154,9 @@ fn opening() -> Vec<Step> {
         extra: None,
         fault: None,
     };
-    let wishes = [Wish::Stock { sku: 0, on_hand: "5" }, Wish::Stock { sku: 1, on_hand: "2.5" }, Wish::Create(order)];
-    let new = |(key, wish)| Try::New { client: 0, slot: 0, key, wish, spelling: Spelling::default() };
-    (OPENING_KEYS..).zip(wishes).map(|(key, wish)| Step::Try(new((key, wish)))).collect()
+    let drafts = [Draft::Stock { sku: 0, on_hand: "5" }, Draft::Stock { sku: 1, on_hand: "2.5" }, Draft::Create(order)];
+    let new = |(key, draft)| Try::New { client: 0, slot: 0, key, draft, spelling: Spelling::default() };
+    (OPENING_KEYS..).zip(drafts).map(|(key, draft)| Step::Try(new((key, draft)))).collect()
 }
 
 /// Keys of the first steps, and of concurrent requests that collide on an order or a SKU and not on
@@ -167,24 +167,24 @@ const CONCURRENT_KEYS: usize = 20;
 /// Two commands about the same order or the same SKU, under keys that nobody else has used much.
 fn any_concurrent_pair() -> BoxedStrategy<Step> {
     let order = OrderName::Nth(0);
-    let wish = || {
+    let draft = || {
         prop_oneof![
             3 => (select(vec!["2.5", "10"]), prop::option::of(0..1_usize))
-                .prop_map(move |(amount, reference)| Wish::Pay { order, amount, currency: "EUR", reference }),
-            1 => any::<bool>().prop_map(move |reason| Wish::Cancel { order, reason }),
+                .prop_map(move |(amount, reference)| Draft::Pay { order, amount, currency: "EUR", reference }),
+            1 => any::<bool>().prop_map(move |reason| Draft::Cancel { order, reason }),
             3 => (select(vec!["2", "3"]), prop::option::of(Just(order)))
-                .prop_map(|(qty, order)| Wish::Reserve { lines: vec![(0, qty)], order, expires: None }),
-            1 => select(vec!["1", "5"]).prop_map(|on_hand| Wish::Stock { sku: 0, on_hand }),
-            1 => (0..3_usize).prop_map(|reservation| Wish::Release { reservation }),
-            1 => (0..3_usize).prop_map(move |note| Wish::Put {
+                .prop_map(|(qty, order)| Draft::Reserve { lines: vec![(0, qty)], order, expires: None }),
+            1 => select(vec!["1", "5"]).prop_map(|on_hand| Draft::Stock { sku: 0, on_hand }),
+            1 => (0..3_usize).prop_map(|reservation| Draft::Release { reservation }),
+            1 => (0..3_usize).prop_map(move |note| Draft::Put {
                 order,
                 precondition: Precondition::Present,
                 content: Content::Noted(note),
             }),
         ]
     };
-    let new = |key, wish| Try::New { client: 0, slot: 0, key, wish, spelling: Spelling::default() };
-    (CONCURRENT_KEYS..CONCURRENT_KEYS + 20, wish(), wish())
+    let new = |key, draft| Try::New { client: 0, slot: 0, key, draft, spelling: Spelling::default() };
+    (CONCURRENT_KEYS..CONCURRENT_KEYS + 20, draft(), draft())
         .prop_map(move |(key, one, other)| Step::Concurrent(new(key, one), new(key + 20, other)))
         .boxed()
 }
@@ -196,7 +196,7 @@ fn any_step() -> BoxedStrategy<Step> {
         Broken::BlankKey,
         Broken::TwoKeys,
         Broken::NotJson,
-        Broken::TwiceTheMember,
+        Broken::DuplicateField,
         Broken::PlainText,
         Broken::NoApiKey,
     ]);
@@ -225,8 +225,8 @@ fn any_client() -> BoxedStrategy<usize> {
 }
 
 fn any_try() -> BoxedStrategy<Try> {
-    let new = (any_client(), 0..2_usize, 0..8_usize, any_wish(), any_spelling())
-        .prop_map(|(client, slot, key, wish, spelling)| Try::New { client, slot, key, wish, spelling });
+    let new = (any_client(), 0..2_usize, 0..8_usize, any_draft(), any_spelling())
+        .prop_map(|(client, slot, key, draft, spelling)| Try::New { client, slot, key, draft, spelling });
     let again = (0..25_usize, prop::option::weighted(0.2, any_client()), 0..2_usize, any_spelling())
         .prop_map(|(nth, client, slot, spelling)| Try::Again { nth, client, slot, spelling });
     let otherwise = (0..25_usize, 0..2_usize, 0..2_usize, any_spelling())
@@ -244,7 +244,7 @@ fn any_order_name() -> BoxedStrategy<OrderName> {
     .boxed()
 }
 
-fn any_wish() -> BoxedStrategy<Wish> {
+fn any_draft() -> BoxedStrategy<Draft> {
     let chosen = prop_oneof![
         5 => (0..2_usize).prop_map(OrderName::Chosen),
         1 => Just(OrderName::NotToChoose),
@@ -264,16 +264,16 @@ fn any_wish() -> BoxedStrategy<Wish> {
         1 => Just(Content::AsItStands),
         3 => (0..3_usize).prop_map(Content::Noted),
     ];
-    let put = (chosen, precondition, content).prop_map(|(order, precondition, content)| Wish::Put {
+    let put = (chosen, precondition, content).prop_map(|(order, precondition, content)| Draft::Put {
         order,
         precondition,
         content,
     });
     let amount = prop_oneof![6 => select(vec!["1", "2.5", "10"]), 1 => select(vec!["0", "1.005"])];
     let pay = (any_order_name(), amount, prop_oneof![5 => Just("EUR"), 1 => Just("USD")], prop::option::of(0..2_usize))
-        .prop_map(|(order, amount, currency, reference)| Wish::Pay { order, amount, currency, reference });
+        .prop_map(|(order, amount, currency, reference)| Draft::Pay { order, amount, currency, reference });
     let on_hand = prop_oneof![8 => select(vec!["0", "1", "5", "20"]), 1 => Just("-1")];
-    let stock = (0..SKUS.len(), on_hand).prop_map(|(sku, on_hand)| Wish::Stock { sku, on_hand });
+    let stock = (0..SKUS.len(), on_hand).prop_map(|(sku, on_hand)| Draft::Stock { sku, on_hand });
     let line = (0..SKUS.len(), prop_oneof![8 => select(vec!["1", "0.5", "2"]), 1 => Just("0")]);
     let expires = prop_oneof![4 => Just(Expires::Future), 1 => Just(Expires::Past)];
     let reserve = (
@@ -281,22 +281,22 @@ fn any_wish() -> BoxedStrategy<Wish> {
         prop::option::weighted(0.5, any_order_name()),
         prop::option::weighted(0.4, expires),
     )
-        .prop_map(|(lines, order, expires)| Wish::Reserve { lines, order, expires });
+        .prop_map(|(lines, order, expires)| Draft::Reserve { lines, order, expires });
     let template = prop_oneof![6 => select(vec!["order-confirmation", "payment-received"]), 1 => Just("spam")];
     let locale = prop::option::weighted(0.3, select(vec!["en", "de"]));
-    let send = (any_order_name(), template, locale).prop_map(|(order, template, locale)| Wish::Send {
+    let send = (any_order_name(), template, locale).prop_map(|(order, template, locale)| Draft::Send {
         order,
         template,
         locale,
     });
     prop_oneof![
-        6 => any_order().prop_map(Wish::Create),
+        6 => any_order().prop_map(Draft::Create),
         4 => put,
-        3 => (any_order_name(), any::<bool>()).prop_map(|(order, reason)| Wish::Cancel { order, reason }),
+        3 => (any_order_name(), any::<bool>()).prop_map(|(order, reason)| Draft::Cancel { order, reason }),
         4 => pay,
         4 => stock,
         5 => reserve,
-        2 => (0..4_usize).prop_map(|reservation| Wish::Release { reservation }),
+        2 => (0..4_usize).prop_map(|reservation| Draft::Release { reservation }),
         3 => send,
     ]
     .boxed()

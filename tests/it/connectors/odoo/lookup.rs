@@ -74,18 +74,18 @@ async fn restricted_user_is_reported_as_misconfigured() {
 #[actix_web::test]
 async fn rejection_is_final_only_after_a_permission_check() {
     let lacks = Action::Error(403, "odoo.exceptions.AccessError");
-    for (refusals, right, meaning) in [
+    for (rejections, right, meaning) in [
         (1, lacks, Err("misconfigured")),
         (1, Action::Execute, Ok(())),
         (2, Action::Execute, Err("refused")),
         (0, lacks, Ok(())),
     ] {
         let odoo = FakeOdoo::start();
-        odoo.script("sale.order/load", &vec![Action::Reject; refusals]);
+        odoo.script("sale.order/load", &vec![Action::Reject; rejections]);
         odoo.script("sale.order/has_access", &[right]);
         let told = gateway(&odoo).send(&Outgoing { number: 3, ..created(&small(1)) }).await;
-        assert_eq!(told.as_ref().map(drop).map_err(sales::name_of), meaning, "{refusals} {right:?}");
-        assert_eq!(odoo.requests("sale.order/has_access"), refusals.min(1), "only a refusal costs these questions");
+        assert_eq!(told.as_ref().map(drop).map_err(sales::name_of), meaning, "{rejections} {right:?}");
+        assert_eq!(odoo.requests("sale.order/has_access"), rejections.min(1), "only a rejection costs these questions");
     }
 }
 

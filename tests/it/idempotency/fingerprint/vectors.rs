@@ -151,7 +151,7 @@ pub const VECTORS: &[Vector] = &[
         digest: "919890d99df5bddb97a341291c0226e2ee8f1c29f58ac9eee39ef08ab0c085fc",
     },
     Vector {
-        name: "unknown members",
+        name: "unknown fields",
         request: CREATE,
         sent: r#"{"frobnicate":null,"Currency":"eur","items":[{"QTY":2.0}]}"#,
         normal: r#"{"Currency":"eur","frobnicate":null,"items":[{"QTY":2}]}"#,

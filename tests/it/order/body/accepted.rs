@@ -53,7 +53,7 @@ fn an_order_is_read_by_its_fields() {
 fn a_complete_order_is_preserved_and_normalised() {
     let stored = json(include_str!("../../../payloads/rich_order.stored.json"));
     let order = taken(include_str!("../../../payloads/rich_order.json"));
-    assert_eq!(order.to_json().to_string(), stored.to_string(), "members come back in the order of the table");
+    assert_eq!(order.to_json().to_string(), stored.to_string(), "fields come back in the order of the table");
 }
 
 #[test]

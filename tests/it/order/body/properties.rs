@@ -7,19 +7,19 @@ use order_service::body::{Body, FieldSchema, Kind, Object, Presence, code};
 use order_service::json::{Json, Name, Number};
 use proptest::prelude::*;
 
-/// Any body whose members are mostly of the right kind, and now and then anything at all.
+/// Any body whose fields are mostly of the right kind, and now and then anything at all.
 fn any_body(table: &'static Object) -> BoxedStrategy<Json> {
-    let members: Vec<_> = table
+    let fields: Vec<_> = table
         .fields
         .iter()
-        .map(|member| {
-            let value = prop_oneof![12 => any_value(&member.kind), 1 => Just(Json::Null), 1 => any_json()];
-            prop::option::weighted(0.6, value.prop_map(|value| (member.name.into(), value)))
+        .map(|field| {
+            let value = prop_oneof![12 => any_value(&field.kind), 1 => Just(Json::Null), 1 => any_json()];
+            prop::option::weighted(0.6, value.prop_map(|value| (field.name.into(), value)))
         })
         .collect();
     let unknown = prop::option::weighted(0.1, any_json().prop_map(|value| ("frobnicate".into(), value)));
-    (members, unknown)
-        .prop_map(|(members, unknown)| Json::Object(members.into_iter().flatten().chain(unknown).collect()))
+    (fields, unknown)
+        .prop_map(|(fields, unknown)| Json::Object(fields.into_iter().flatten().chain(unknown).collect()))
         .boxed()
 }
 
@@ -38,7 +38,7 @@ fn any_value(kind: &'static Kind) -> BoxedStrategy<Json> {
         Kind::List { of, .. } => prop::collection::vec(any_value(of), 0..3).prop_map(Json::Array).boxed(),
         Kind::Object(table) => any_body(table),
         Kind::FreeForm { .. } => prop::collection::btree_map("[a-c]", any_json(), 0..3)
-            .prop_map(|members| Json::Object(members.into_iter().map(|(name, value)| (name.into(), value)).collect()))
+            .prop_map(|fields| Json::Object(fields.into_iter().map(|(name, value)| (name.into(), value)).collect()))
             .boxed(),
     }
 }
@@ -54,8 +54,8 @@ fn valid_order() -> impl Strategy<Value = Json> {
     let lines = prop::collection::vec(line, 1..6);
     (lines, any::<bool>(), any::<bool>(), "[a-zľ🙏 ]{0,20}").prop_map(|(lines, including_tax, with_totals, note)| {
         let number = |number: u32| Json::Number(Number::from(number));
-        let object = |members: Vec<(&'static str, Json)>| {
-            Json::Object(members.into_iter().map(|(name, value)| (name.into(), value)).collect())
+        let object = |fields: Vec<(&'static str, Json)>| {
+            Json::Object(fields.into_iter().map(|(name, value)| (name.into(), value)).collect())
         };
         let sum: u32 = lines.iter().map(|(_, total, ..)| total).sum();
         let items = lines.into_iter().enumerate().map(|(index, (qty, total, child, kind))| {
@@ -104,28 +104,28 @@ fn choices() -> impl Strategy<Value = Choices> {
     prop::collection::vec(any::<u8>(), 64).prop_map(|drawn| Choices { drawn, next: 0 })
 }
 
-/// The same intent in another spelling: members in another order, `null` or the default for absent,
+/// The same intent in another spelling: fields in another order, `null` or the default for absent,
 /// decimals, codes and instants written otherwise.
 fn respell(table: &Object, body: &Json, choices: &mut Choices) -> Json {
     let Json::Object(sent) = body else {
         return body.clone();
     };
-    let mut members: Vec<(Name, Json)> = Vec::new();
-    for member in table.fields {
-        let value = body.get(member.name).filter(|value| !value.is_null());
+    let mut fields: Vec<(Name, Json)> = Vec::new();
+    for field in table.fields {
+        let value = body.get(field.name).filter(|value| !value.is_null());
         let value = match value {
-            Some(value) => Some(respell_value(&member.kind, value, choices)),
-            None => absence(member, choices),
+            Some(value) => Some(respell_value(&field.kind, value, choices)),
+            None => absence(field, choices),
         };
-        members.extend(value.map(|value| (member.name.into(), value)));
+        fields.extend(value.map(|value| (field.name.into(), value)));
     }
-    members.extend(sent.iter().filter(|(name, _)| table.field(name).is_none()).cloned());
-    shuffle(&mut members, choices);
-    Json::Object(members)
+    fields.extend(sent.iter().filter(|(name, _)| table.field(name).is_none()).cloned());
+    shuffle(&mut fields, choices);
+    Json::Object(fields)
 }
 
-fn absence(member: &FieldSchema, choices: &mut Choices) -> Option<Json> {
-    match (choices.below(3), member.presence, &member.kind) {
+fn absence(field: &FieldSchema, choices: &mut Choices) -> Option<Json> {
+    match (choices.below(3), field.presence, &field.kind) {
         (0, _, _) => Some(Json::Null),
         (1, Presence::Optional, Kind::List { .. }) => Some(Json::Array(Vec::new())),
         (1, Presence::Default(value), Kind::Bool) => Some(Json::Bool(value == "true")),
@@ -147,10 +147,10 @@ fn respell_value(kind: &Kind, value: &Json, choices: &mut Choices) -> Json {
         (Kind::List { of, .. }, Json::Array(elements)) => {
             Json::Array(elements.iter().map(|element| respell_value(of, element, choices)).collect())
         }
-        (Kind::FreeForm { .. }, Json::Object(members)) => {
-            let mut members = members.clone();
-            shuffle(&mut members, choices);
-            Json::Object(members)
+        (Kind::FreeForm { .. }, Json::Object(fields)) => {
+            let mut fields = fields.clone();
+            shuffle(&mut fields, choices);
+            Json::Object(fields)
         }
         _ => value.clone(),
     }

@@ -1,6 +1,6 @@
 //! Validation rules that span several fields: customer, product, related lines, signs and totals.
 
-use super::{codes, line_with, order_of_lines, order_with, refused, taken};
+use super::{codes, line_with, order_of_lines, order_with, rejected, taken};
 use model::order::Order;
 use order_service::body::Body;
 use order_service::money::exact;
@@ -183,7 +183,7 @@ fn the_senders_total_is_kept_and_never_recomputed() {
     };
     taken(&order("12.35"));
     taken(&order("12.34"));
-    assert_eq!(refused(&order("12.36"))[0].code, "TotalsDiffer");
+    assert_eq!(rejected(&order("12.36"))[0].code, "TotalsDiffer");
 }
 
 #[test]

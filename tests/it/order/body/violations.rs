@@ -1,6 +1,6 @@
 //! Invalid fields: the pointer, code and message of each violation.
 
-use super::{codes, line_with, order_of_lines, order_with, refused};
+use super::{codes, line_with, order_of_lines, order_with, rejected};
 use order_service::body::{Violations, code};
 use std::collections::HashSet;
 
@@ -178,12 +178,12 @@ fn the_error_response_is_short_for_any_body() {
     let names: Vec<String> = (0..50_000).map(|index| format!("\"{index}\":0")).collect();
     let long = format!(r#"{{"{}":1}}"#, "n".repeat(1_000_000));
     for body in [order_of_lines(&lines), format!("{{{}}}", names.join(",")), long] {
-        let violations = refused(&body);
+        let violations = rejected(&body);
         assert!(violations.len() <= Violations::LISTED + 1);
         let size = serde_json::to_string(&violations).expect("violations have a JSON form").len();
         assert!(size < 64 * 1024, "{size} bytes");
     }
-    let violations = refused(&order_of_lines(&lines));
+    let violations = rejected(&order_of_lines(&lines));
     let last = violations.last().expect("there are violations");
     // Every line lacks its quantity and its name, and there are too many of them.
     assert_eq!((last.pointer.as_str(), last.code), ("", code::MORE_FAULTS));
@@ -206,7 +206,7 @@ fn a_message_never_repeats_the_value_that_was_sent() {
         order_with(&format!(r#""extensions":"{secret}","discounts":[{{"appliesTo":["{secret}"]}}]"#)),
     ];
     for body in bodies {
-        let violations = refused(&body);
+        let violations = rejected(&body);
         let answer = serde_json::to_string(&violations).expect("violations have a JSON form");
         assert!(!answer.contains("777") && !answer.contains("Ďurč"), "{answer}");
         for violation in violations {

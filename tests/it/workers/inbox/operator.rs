@@ -153,8 +153,8 @@ on_both_databases! {
         };
         work(&world, &inbox).await;
         shop.send("05b").await;
-        let refused = erase();
-        assert!(String::from_utf8_lossy(&refused.stderr).contains("a webhook event or an issue about it is not dealt with"), "{refused:?}");
+        let rejected = erase();
+        assert!(String::from_utf8_lossy(&rejected.stderr).contains("a webhook event or an issue about it is not dealt with"), "{rejected:?}");
         work(&world, &inbox).await;
         assert!(erase().status.success());
         let named = |rows: &String| rows.contains("kaviaren.example");

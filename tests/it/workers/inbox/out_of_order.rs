@@ -225,8 +225,8 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert!(has_only(&world, "payment_awaiting_order") && world.count("refunds") == 0);
         close_all(&world);
-        let refused = world.rows("SELECT operation_id FROM orders")[0]["operation_id"].take();
-        desk.post(&format!("/v1/operations/{}/retry", refused.as_str().expect("an id")), "r", &json!({"reason": "a test"})).await.expect(200);
+        let rejected = world.rows("SELECT operation_id FROM orders")[0]["operation_id"].take();
+        desk.post(&format!("/v1/operations/{}/retry", rejected.as_str().expect("an id")), "r", &json!({"reason": "a test"})).await.expect(200);
         work(&world, &inbox).await;
         assert_eq!((world.count("payments"), world.count("refunds"), codes(&world)), (1, 1, Vec::new()));
     }

@@ -289,7 +289,7 @@ on_both_databases! {
         connect(&world, &api).await;
         api.with(|api| api.orders = vec![Capture::read("01b").json()]);
         let desk = world.caller(TENANT, "anna", &["operations:read"]);
-        // A refused key is tried in the address, too.
+        // A rejected key is tried in the address, too.
         api.script("/wp-json/wc/v3/orders", &[Action::Reject, Action::Reject, Action::Page(200), Action::Page(403), Action::Page(503), Action::Cut]);
         for words in ["the status 401", "is it in maintenance", "a firewall", "the status 503", "the connection closed"] {
             poll(&world).await;

@@ -26,7 +26,7 @@ const SOON: Duration = Duration::from_mins(3);
 const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
 
 on_both_databases! {
-    /// Stuck claims 13, and field case 67: the stale relay's write is refused.
+    /// Stuck claims 13, and field case 67: the stale relay's write is rejected.
     async fn expired_lease_is_taken_over_and_old_token_is_fenced(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
@@ -46,8 +46,8 @@ on_both_databases! {
         let answer = Err(Failure::Rejected(String::new()));
         let written = db.transaction(SOON, |db| {
             let now = db.now()?;
-            let refused = Plan { state: State::Rejected, next_attempt_at: now, unknown_since: None, counts: false, code: None };
-            record::write(db, TENANT, &[(&stale, &answer, refused)], now)
+            let rejected = Plan { state: State::Rejected, next_attempt_at: now, unknown_since: None, counts: false, code: None };
+            record::write(db, TENANT, &[(&stale, &answer, rejected)], now)
         });
         assert!(written.expect("it works").is_empty(), "who lost the lease changes nothing");
         assert_eq!(operation(&shop, &operation_id).await, done);
@@ -139,7 +139,7 @@ on_both_databases! {
     }
 
     /// The lost relay may have sent it as late as the end of its lease, however old an earlier
-    /// doubt is.
+    /// unknown outcome is.
     async fn takeover_starts_the_settle_window(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
@@ -232,13 +232,13 @@ on_postgres! {
         assert_eq!((world.count("orders WHERE status = 'confirmed'"), world.count("attempts")), (1, 1));
     }
 
-    /// Field case 80: the database refuses the record of an attempt with 40001. The relay repeats
+    /// Field case 80: the database rejects the record of an attempt with 40001. The relay repeats
     /// the transaction, but not the request to the ERP.
     async fn serialization_failure_repeats_recording_but_not_the_request(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
-        refuse_twice(&world, "UPDATE", "WHEN (NEW.state = 'delivered')");
+        reject_twice(&world, "UPDATE", "WHEN (NEW.state = 'delivered')");
         relay.step().await;
         assert_eq!(world.rows("SELECT last_value FROM tries"), [json!({"last_value": 3})]);
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
@@ -288,7 +288,7 @@ on_postgres! {
     async fn retried_command_enqueues_one_message(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
-        refuse_twice(&world, "INSERT", "");
+        reject_twice(&world, "INSERT", "");
         create(&shop, "1").await;
         assert_eq!(world.rows("SELECT last_value FROM tries"), [json!({"last_value": 3})]);
         assert_eq!((world.count("outbox"), world.count("orders"), world.count("claims")), (1, 1, 1));
@@ -339,8 +339,8 @@ on_postgres! {
     }
 }
 
-/// Lets the outbox refuse two statements of a kind with 40001, and take the third.
-fn refuse_twice(world: &World, statement: &str, when: &str) {
+/// Lets the outbox reject two statements of a kind with 40001, and take the third.
+fn reject_twice(world: &World, statement: &str, when: &str) {
     // A sequence counts on when its transaction is rolled back.
     world.database().execute(&format!(
         "CREATE SEQUENCE tries; \

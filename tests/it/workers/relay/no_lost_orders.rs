@@ -11,7 +11,7 @@ use proptest::test_runner::{TestCaseError, TestError};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::commands::model::{on_ground, runner};
+use crate::commands::model::{runner, with_fixture};
 use support::database::Database;
 use support::erp::{FakeErp, Step as Response};
 use support::http::{Caller, send};
@@ -83,19 +83,19 @@ on_both_databases! {
 }
 
 fn search(world: &World) {
-    on_ground(world, |runtime, ground| {
-        let erps = [ground.erp, FakeErp::start()];
+    with_fixture(world, |runtime, fixture| {
+        let erps = [fixture.erp, FakeErp::start()];
         let (number, mut runner) = (std::cell::Cell::new(0), runner(SEQUENCES));
         let searched = runner.run(&prop::collection::vec(any_step(), 1..=STEPS), |steps| {
             number.set(number.get() + 1);
             let tenant = format!("t{}", number.get());
             let scopes = ["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage"];
-            let key = issue_api_key(ground.database, &tenant, "shop", &scopes);
-            let shop = ground.caller.with_api_key(Some(key));
-            let (database, relay, untold) = (ground.database, &ground.relay, HashSet::new());
-            let mut tale =
-                Tale { database, relay, erps: &erps, shop, tenant, orders: 0, keys: 0, has_no_erp: false, untold };
-            runtime.block_on(tale.play(&steps)).map_err(TestCaseError::fail)
+            let key = issue_api_key(fixture.database, &tenant, "shop", &scopes);
+            let shop = fixture.caller.with_api_key(Some(key));
+            let (database, relay, untold) = (fixture.database, &fixture.relay, HashSet::new());
+            let mut scenario =
+                Scenario { database, relay, erps: &erps, shop, tenant, orders: 0, keys: 0, has_no_erp: false, untold };
+            runtime.block_on(scenario.play(&steps)).map_err(TestCaseError::fail)
         });
         match searched {
             Ok(()) => {}
@@ -106,7 +106,7 @@ fn search(world: &World) {
 }
 
 /// What happens to one tenant.
-struct Tale<'a> {
+struct Scenario<'a> {
     database: &'a Database,
     relay: &'a ManualRelay,
     erps: &'a [FakeErp; 2],
@@ -119,7 +119,7 @@ struct Tale<'a> {
     untold: HashSet<String>,
 }
 
-impl Tale<'_> {
+impl Scenario<'_> {
     async fn play(&mut self, steps: &[Step]) -> Result<(), String> {
         for step in steps {
             self.take(step).await;
@@ -183,7 +183,7 @@ impl Tale<'_> {
         })
     }
 
-    /// The service may refuse a command. It never fails.
+    /// The service may reject a command. It never fails.
     async fn command(&mut self, method: Method, path: &str, body: &Value) {
         self.keys += 1;
         let request = self.shop.command(method, path, &format!("key-{}", self.keys), body);

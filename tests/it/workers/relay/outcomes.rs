@@ -26,7 +26,7 @@ on_both_databases! {
         world.database().execute("UPDATE outbox SET unknown_since = '2000-01-01 00:00:00'");
         for sent in [1, 2] {
             make_due(&world);
-            assert_eq!((relay.step().await, erp.requests("POST").len()), (1, sent), "each doubt has a window of its own");
+            assert_eq!((relay.step().await, erp.requests("POST").len()), (1, sent), "each unknown outcome has a window of its own");
             end_settle_window(&world);
             make_due(&world);
             assert_eq!((relay.step().await, erp.requests("POST").len()), (1, sent + 1));
@@ -292,8 +292,8 @@ on_both_databases! {
         assert_eq!(erp.requests("POST").len(), 3);
     }
 
-    /// A shop that corrects a refused order wants the stock that it has put aside for it; who gives
-    /// it up releases it.
+    /// A shop that corrects a rejected order wants the stock that it has put aside for it; who
+    /// gives it up releases it.
     async fn rejected_order_keeps_reservations_until_released(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
@@ -301,8 +301,8 @@ on_both_databases! {
         let stock = |on_hand: i32| json!({"onHand": on_hand});
         support::http::send(shop.command(reqwest::Method::PUT, "/v1/stock/ABC", "s", &stock(5))).await.expect(201);
         let (order_id, operation_id) = create(&shop, "1").await;
-        let wish = json!({"orderId": order_id, "items": [{"sku": "ABC", "qty": 2}]});
-        let reserved = shop.post("/v1/reservations", "r", &wish).await.expect(201).json();
+        let parameters = json!({"orderId": order_id, "items": [{"sku": "ABC", "qty": 2}]});
+        let reserved = shop.post("/v1/reservations", "r", &parameters).await.expect(201).json();
         relay.drain(&world).await;
         assert_eq!(operation(&shop, &operation_id).await["error"], "RefusedByErp");
         let held = || world.rows("SELECT released_at IS NULL AS held FROM reservations")[0]["held"].clone();
@@ -327,9 +327,9 @@ on_both_databases! {
         let payment = json!({"orderId": "web-1", "amount": 5, "currency": "EUR", "method": "card"});
         let paid = shop.post("/v1/payments", "pay-1", &payment).await.expect(201).json();
         relay.drain(&world).await;
-        let refused = operation(&shop, first["operationId"].as_str().expect("an id")).await;
-        assert_eq!((&refused["status"], &refused["error"]), (&json!("failed"), &json!("RefusedByErp")));
-        assert_eq!(refused["erp"]["attempts"][0]["detail"], "the ERP returned 422: the ERP's own words");
+        let rejected = operation(&shop, first["operationId"].as_str().expect("an id")).await;
+        assert_eq!((&rejected["status"], &rejected["error"]), (&json!("failed"), &json!("RefusedByErp")));
+        assert_eq!(rejected["erp"]["attempts"][0]["detail"], "the ERP returned 422: the ERP's own words");
         assert_eq!(order(&shop, "web-1").await["status"], "rejected");
         // The money was paid all the same: an operator sees it.
         let paid = paid["operationId"].as_str().expect("an id");

@@ -185,7 +185,7 @@ on_both_databases! {
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         let is_paused = async || (world.count("connections WHERE paused_until IS NOT NULL") == 1).then_some(());
         ManualRelay::new(&world, &settings).run_beside(eventually(SOON, "the pause", is_paused)).await;
-        assert_eq!(world.count("connections WHERE failures = 5"), 1, "a further refusal gets the shortest pause");
+        assert_eq!(world.count("connections WHERE failures = 5"), 1, "a further rejection gets the shortest pause");
         assert_eq!((ManualRelay::new(&world, &settings).step().await, erp.orders().len()), (1, 1));
     }
 

@@ -119,9 +119,9 @@ impl<'a> Sold<'a> {
         self.shop.with(|shop| text(&shop.order, "status"))
     }
 
-    /// A member of each entry of a list.
-    fn listed(&self, list: &str, member: &str) -> Vec<Value> {
-        self.shop.with(|shop| shop.lists[list].iter().map(|entry| entry[member].clone()).collect())
+    /// A field of each entry of a list.
+    fn listed(&self, list: &str, field: &str) -> Vec<Value> {
+        self.shop.with(|shop| shop.lists[list].iter().map(|entry| entry[field].clone()).collect())
     }
 }
 

@@ -68,7 +68,7 @@ on_both_databases! {
         let payment = json!({"orderId": order_id, "amount": 1, "currency": "EUR", "method": "card"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         world.database().execute("UPDATE connections SET failures = 5");
-        // A look-up that is refused says that the ERP is there, and nothing about the payment.
+        // A look-up that is rejected says that the ERP is there, and nothing about the payment.
         erp.script_lookups(&[Step::Status(502), Step::Cut, Step::Status(400)]);
         for payments in [0, 0, 1] {
             make_due(&world);

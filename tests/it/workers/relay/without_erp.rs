@@ -148,11 +148,11 @@ on_both_databases! {
         let relay = ManualRelay::new(&world, &[]);
         let shop = shop_with(&world, &before, "resend");
         before.script(&[Step::AcceptThenCut, Step::Busy("1")]);
-        let (_, doubtful) = create(&shop, "doubtful").await;
+        let (_, uncertain) = create(&shop, "uncertain").await;
         relay.step().await;
         let (_, clear) = create(&shop, "clear").await;
         let later = clock_plus(world.database(), 60);
-        world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later} WHERE operation_id = '{doubtful}'"));
+        world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later} WHERE operation_id = '{uncertain}'"));
         relay.step().await;
         // The same connection once more changes nothing.
         connect(&world, TENANT, &before, "resend");
@@ -166,13 +166,13 @@ on_both_databases! {
         assert_eq!(after.orders(), ["web/clear"]);
         assert_eq!(operation(&shop, &clear).await["status"], "succeeded");
         let stuck = list(&shop).await;
-        assert_eq!((stuck.len(), &stuck[0]["operationId"]), (1, &json!(doubtful)));
+        assert_eq!((stuck.len(), &stuck[0]["operationId"]), (1, &json!(uncertain)));
         assert_eq!(stuck[0]["detail"], "it may have arrived at the address that was connected before; look there first");
         assert!(stuck[0]["unknownSince"].is_string());
 
-        shop.post(&format!("/v1/operations/{doubtful}/retry"), "r", &json!({})).await.expect(200);
+        shop.post(&format!("/v1/operations/{uncertain}/retry"), "r", &json!({})).await.expect(200);
         relay.drain(&world).await;
-        assert_eq!(after.orders(), ["web/clear", "web/doubtful"]);
+        assert_eq!(after.orders(), ["web/clear", "web/uncertain"]);
     }
 
     /// The relay dies over it, and the tenant gets another ERP before anybody notices.

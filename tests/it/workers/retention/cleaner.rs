@@ -175,8 +175,8 @@ on_both_databases! {
     async fn the_cli_deletes_nothing_after_a_clock_jump(world: World) {
         world.shop();
         seed(world.database(), "fresh", 3, -358 * DAY, 35 * DAY);
-        let refused = process::run(world.database().url(), &["retention", "run"], &[]);
-        assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("--force"), "{refused:?}");
+        let rejected = process::run(world.database().url(), &["retention", "run"], &[]);
+        assert!(!rejected.status.success() && String::from_utf8_lossy(&rejected.stderr).contains("--force"), "{rejected:?}");
         assert_eq!(bodies_kept(&world), 3);
         assert!(process::run(world.database().url(), &["retention", "run", "--force"], &[]).status.success());
         assert_eq!(bodies_kept(&world), 0);

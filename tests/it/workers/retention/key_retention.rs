@@ -25,7 +25,7 @@ on_both_databases! {
         assert_eq!(duplicate.json()["links"]["order"], first["links"]["self"]);
         assert_eq!((world.count("orders"), world.count("outbox")), (1, 0));
 
-        // The key stands for this refusal now, as for any other first answer.
+        // The key stands for this rejection now, as for any other first answer.
         let replay = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
         assert_replayed(&replay, &duplicate);
         assert_whole(world.database());

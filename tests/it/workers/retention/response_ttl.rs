@@ -62,9 +62,9 @@ on_both_databases! {
     async fn a_stored_rejection_expires_like_a_success(world: World) {
         let shop = shop_without_erp(&world);
         let bad = serde_json::json!({"currency": "EUR", "items": []});
-        let refused = shop.post("/v1/orders", "key-1", &bad).await.expect(400);
+        let rejected = shop.post("/v1/orders", "key-1", &bad).await.expect(400);
         let replay = shop.post("/v1/orders", "key-1", &bad).await.expect(400);
-        assert_replayed(&replay, &refused);
+        assert_replayed(&replay, &rejected);
         age(world.database(), SPENT);
         let before = shown(&shop.post("/v1/orders", "key-1", &bad).await);
         sweep(world.database(), 500);

@@ -21,7 +21,7 @@ fn the_target_is_what_is_available_and_known_to_be_unsold() {
         (-3, "-3", 0, 0, true, -3),
         (-3, "-1", 0, 0, true, -1),
         (-3, "-5", 0, 0, true, -3),
-        // Doubts limit an increase, and cause no decrease.
+        // Uncertain orders limit an increase, and cause no decrease.
         (3, "7", 0, 1, true, 6),
         (3, "7", 0, 9, true, 3),
         (9, "7", 0, 9, true, 7),

@@ -5,7 +5,7 @@ use order_service::store::shop::stock_syncs;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::Scene;
+use super::Fixture;
 use super::fakes::Store;
 use support::erp::FakeErp;
 use support::http::{Caller, Response, send};
@@ -116,24 +116,24 @@ on_both_databases! {
     }
 
     async fn a_custom_erp_feeds_the_shop(world: World) {
-        let (scene, erp, client) = (Scene::new(&world, 0, 0).await, FakeErp::start(), erp_client(&world));
+        let (fixture, erp, client) = (Fixture::new(&world, 0, 0).await, FakeErp::start(), erp_client(&world));
         relay::connect(&world, TENANT, &erp, "lookup");
         report(&client, "ABC", 10, NOW).await.expect(201);
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 10));
-        scene.store.with(Store::sell);
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 9));
-        scene.relay.drain(&world).await;
-        assert_eq!((erp.orders().len(), scene.round().await, scene.quantity(1)), (1, None, 9));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 10));
+        fixture.store.with(Store::sell);
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9));
+        fixture.relay.drain(&world).await;
+        assert_eq!((erp.orders().len(), fixture.round().await, fixture.quantity(1)), (1, None, 9));
         report(&client, "ABC", 12, NOW).await.expect(200);
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 12));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 12));
     }
 
     async fn a_sync_without_a_shop_only_reads_the_erp(world: World) {
-        let scene = Scene::new(&world, 0, 7).await;
-        scene.cli(&["disable"]);
+        let fixture = Fixture::new(&world, 0, 7).await;
+        fixture.cli(&["disable"]);
         stock_syncs::enable(&mut open(&world), (TENANT, ""), 0).expect("the tenant exists");
-        scene.round().await;
+        fixture.round().await;
         assert_eq!(level(&erp_client(&world)).await, ["7", "0", "0", "7"]);
-        assert_eq!(scene.quantity(1), 0);
+        assert_eq!(fixture.quantity(1), 0);
     }
 }

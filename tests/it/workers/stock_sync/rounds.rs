@@ -7,7 +7,7 @@ use order_service::workers::collector;
 use serde_json::{Value, json};
 
 use super::fakes::{ERP_STOCK, ORDERS, Store, WRITE};
-use super::{Scene, make_due, syncer};
+use super::{Fixture, make_due, syncer};
 use crate::workers::retention::clock_plus;
 use support::relay::{self, make_due as make_messages_due};
 use support::scripted::Action;
@@ -15,14 +15,14 @@ use support::settings::config;
 use support::world::{TENANT, World, on_both_databases};
 
 /// Runs a round that waits, after it has read the products, until `meanwhile` is done.
-async fn interrupted_round(scene: &Scene<'_>, meanwhile: impl Future<Output = ()>) {
+async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Future<Output = ()>) {
     let gate = Arc::new(Barrier::new(2));
-    scene.store.with(|store| store.gate = Some(Arc::clone(&gate)));
+    fixture.store.with(|store| store.gate = Some(Arc::clone(&gate)));
     let pass = async || {
         let gate = Arc::clone(&gate);
         tokio::task::spawn_blocking(move || gate.wait()).await.expect("waiting does not panic");
     };
-    tokio::join!(scene.round(), async {
+    tokio::join!(fixture.round(), async {
         pass().await;
         meanwhile.await;
         pass().await;
@@ -37,177 +37,177 @@ fn gauge(world: &World, name: &str) -> Option<i64> {
 
 on_both_databases! {
     async fn a_pause_of_the_sync_or_of_either_end_stops_the_rounds(world: World) {
-        let scene = Scene::new(&world, 0, 30).await;
-        let clerk = crate::desk::repairs::Clerk::new(&world).await;
+        let fixture = Fixture::new(&world, 0, 30).await;
+        let operator = crate::desk::repairs::Operator::new(&world).await;
         let channel = support::woocommerce::CHANNEL;
         for connection in [&format!("stock:{channel}"), &format!("import:{channel}"), "erp"] {
-            clerk.pause(connection, "true").await;
-            scene.round().await;
-            assert_eq!(scene.quantity(1), 0, "{connection}");
-            assert!(clerk.page("/desk").await.contains("A connection is paused"), "{connection}");
-            clerk.pause(connection, "false").await;
-            assert!(clerk.page("/desk").await.contains("Nothing needs attention"), "a pause is no outage: {connection}");
+            operator.pause(connection, "true").await;
+            fixture.round().await;
+            assert_eq!(fixture.quantity(1), 0, "{connection}");
+            assert!(operator.page("/desk").await.contains("A connection is paused"), "{connection}");
+            operator.pause(connection, "false").await;
+            assert!(operator.page("/desk").await.contains("Nothing needs attention"), "a pause is no outage: {connection}");
         }
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 30));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 30));
     }
 
     async fn sixty_buyers_compete_for_forty_pieces(world: World) {
         // Ten of the pieces arrive later, so that the rounds have something to raise.
-        let scene = Scene::new(&world, 0, 30).await;
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 30));
+        let fixture = Fixture::new(&world, 0, 30).await;
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 30));
         let (mut received, mut late, mut failed_rounds) = (30, Vec::<Value>::new(), 0);
-        let sold = || scene.store.with(|store| i64::try_from(store.orders.len()).expect("it is small"));
+        let sold = || fixture.store.with(|store| i64::try_from(store.orders.len()).expect("it is small"));
         for step in 0..20 {
             for _ in 0..3 {
-                late.extend(scene.store.with(Store::sell));
+                late.extend(fixture.store.with(Store::sell));
             }
             match step {
                 2 | 9 => {
                     received += 5;
-                    scene.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), received));
-                    scene.store.script(WRITE, &[if step == 2 { Action::ExecuteThenCut } else { Action::Cut }]);
+                    fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), received));
+                    fixture.store.script(WRITE, &[if step == 2 { Action::ExecuteThenCut } else { Action::Cut }]);
                 }
-                3 => scene.erp.script("sale.order/load", &[Action::ExecuteThenCut]),
-                4 | 7 => scene.erp.with(|erp| erp.is_down = step == 4),
-                8 => scene.store.script(ORDERS, &[Action::Page(503)]),
+                3 => fixture.erp.script("sale.order/load", &[Action::ExecuteThenCut]),
+                4 | 7 => fixture.erp.with(|erp| erp.is_down = step == 4),
+                8 => fixture.store.script(ORDERS, &[Action::Page(503)]),
                 _ => {}
             }
             if step % 5 == 4 {
                 for order in late.drain(..).rev() {
-                    scene.webhooks.send_order(&order).await;
+                    fixture.webhooks.send_order(&order).await;
                 }
             }
-            failed_rounds += i32::from(scene.round().await.is_some());
-            assert!(scene.quantity(1) <= received - sold(), "step {step} has put back a sale");
+            failed_rounds += i32::from(fixture.round().await.is_some());
+            assert!(fixture.quantity(1) <= received - sold(), "step {step} has put back a sale");
             if step % 2 == 1 {
                 make_messages_due(&world);
-                scene.relay.step().await;
+                fixture.relay.step().await;
             }
         }
-        scene.relay.drain(&world).await;
+        fixture.relay.drain(&world).await;
         assert_eq!((sold(), failed_rounds), (40, 6));
-        assert_eq!(scene.erp.with(|erp| erp.confirmed_sales()), 40, "{:?}", world.rows("SELECT detail FROM attempts"));
+        assert_eq!(fixture.erp.with(|erp| erp.confirmed_sales()), 40, "{:?}", world.rows("SELECT detail FROM attempts"));
         assert_eq!(gauge(&world, "orders_stock_lost_responses"), Some(2));
 
-        scene.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 45));
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 5));
-        let writes = scene.store.requests(WRITE);
-        assert_eq!((scene.round().await, scene.store.requests(WRITE)), (None, writes));
-        assert_eq!(scene.issues(), [] as [Value; 0]);
+        fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 45));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 5));
+        let writes = fixture.store.requests(WRITE);
+        assert_eq!((fixture.round().await, fixture.store.requests(WRITE)), (None, writes));
+        assert_eq!(fixture.issues(), [] as [Value; 0]);
     }
 
     async fn a_lost_response_is_not_repeated_and_delays_the_next_round(world: World) {
-        let scene = Scene::new(&world, 3, 10).await;
+        let fixture = Fixture::new(&world, 3, 10).await;
         let enabled_at = "UPDATE stock_syncs SET enabled_at = '2001-09-09 01:46:40'";
         world.database().execute(enabled_at);
-        scene.store.script(WRITE, &[Action::ExecuteThenCut]);
-        assert!(scene.round().await.is_some_and(|error| error.contains("cannot write")));
+        fixture.store.script(WRITE, &[Action::ExecuteThenCut]);
+        assert!(fixture.round().await.is_some_and(|error| error.contains("cannot write")));
         assert_eq!(gauge(&world, "orders_stock_synced_timestamp_seconds"), Some(1_000_000_000));
         // Not even an operator can shorten the settle window.
-        scene.cli(&["disable"]);
-        scene.cli(&["enable"]);
+        fixture.cli(&["disable"]);
+        fixture.cli(&["enable"]);
         assert_eq!(world.count(&format!("stock_syncs WHERE next_round_at > {}", clock_plus(world.database(), 30))), 1);
         world.database().execute(enabled_at);
-        assert_eq!((scene.round().await, scene.quantity(1), scene.store.requests(WRITE)), (None, 10, 1));
+        assert_eq!((fixture.round().await, fixture.quantity(1), fixture.store.requests(WRITE)), (None, 10, 1));
         assert!(gauge(&world, "orders_stock_synced_timestamp_seconds") > Some(1_000_000_000));
     }
 
     async fn what_the_shop_does_during_a_round_errs_low(world: World) {
-        let scene = Scene::new(&world, 5, 10).await;
-        scene.store.with(|store| store.meanwhile = Some(|store| drop(store.sell())));
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 8));
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 9));
-        scene.store.with(|store| store.meanwhile = Some(Store::cancel));
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 10));
+        let fixture = Fixture::new(&world, 5, 10).await;
+        fixture.store.with(|store| store.meanwhile = Some(|store| drop(store.sell())));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 8));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9));
+        fixture.store.with(|store| store.meanwhile = Some(Store::cancel));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 10));
     }
 
     async fn a_sale_that_the_erp_lacks_is_not_put_back(world: World) {
-        let scene = Scene::new(&world, 10, 10).await;
-        scene.store.with(Store::sell);
-        scene.store.script(ORDERS, &[Action::Cut]);
-        assert!(scene.round().await.is_some_and(|error| error.contains("only lowered")));
-        assert_eq!(scene.quantity(1), 9);
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 9));
+        let fixture = Fixture::new(&world, 10, 10).await;
+        fixture.store.with(Store::sell);
+        fixture.store.script(ORDERS, &[Action::Cut]);
+        assert!(fixture.round().await.is_some_and(|error| error.contains("only lowered")));
+        assert_eq!(fixture.quantity(1), 9);
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9));
         for (state, change) in [
             ("parked", "UPDATE operations SET status = 'unresolved'"),
             ("refused", "UPDATE orders SET status = 'rejected'"),
         ] {
             world.database().execute(&format!("UPDATE outbox SET state = '{state}'; {change}"));
-            assert_eq!((scene.round().await, scene.quantity(1)), (None, 9), "{state}");
+            assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9), "{state}");
         }
 
         // This order cannot be imported. It holds back one piece of a receipt, and no more.
-        scene.store.with(|store| {
+        fixture.store.with(|store| {
             store.sell();
             store.orders[1]["currency"] = json!("");
         });
-        scene.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 20));
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 18));
-        assert_eq!(scene.issues(), ["order_unreadable"]);
+        fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 20));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 18));
+        assert_eq!(fixture.issues(), ["order_unreadable"]);
     }
 
     async fn the_orders_of_other_channels_and_reservations_lower_the_shop(world: World) {
-        let scene = Scene::new(&world, 10, 10).await;
-        scene.cli(&["enable", "--buffer", "1"]);
+        let fixture = Fixture::new(&world, 10, 10).await;
+        fixture.cli(&["enable", "--buffer", "1"]);
         relay::create(&world.shop(), "1").await;
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 7));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 7));
         let client = world.caller(TENANT, "till", &["stock:read", "stock:write"]);
         client.post("/v1/reservations", "r", &json!({"items": [{"sku": "ABC", "qty": 3}]})).await.expect(201);
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 4));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 4));
 
-        scene.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), -1));
-        assert_eq!((scene.round().await, scene.quantity(1)), (None, 0));
+        fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), -1));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 0));
         let level = client.get("/v1/stock/ABC").await.expect(200).json();
         assert_eq!(["onHand", "pending", "reserved", "available"].map(|name| &level[name]), ["0", "2", "3", "0"]);
     }
 
     async fn an_unknown_figure_writes_nothing_and_a_bad_product_blocks_no_other(world: World) {
-        let scene = Scene::new(&world, 0, 5).await;
-        scene.store.with(|store| {
+        let fixture = Fixture::new(&world, 0, 5).await;
+        fixture.store.with(|store| {
             store.add(2, "LOCKED", 1);
             store.add(3, "MISSING", 1);
             store.locked = Some(2);
         });
-        scene.erp.with(|erp| erp.on_hand.insert("LOCKED".to_owned(), 5));
-        scene.erp.script(ERP_STOCK, &[Action::Garbage]);
-        assert!(scene.round().await.is_some_and(|error| error.contains("cannot read the ERP")));
-        assert_eq!(scene.store.requests(WRITE), 0);
+        fixture.erp.with(|erp| erp.on_hand.insert("LOCKED".to_owned(), 5));
+        fixture.erp.script(ERP_STOCK, &[Action::Garbage]);
+        assert!(fixture.round().await.is_some_and(|error| error.contains("cannot read the ERP")));
+        assert_eq!(fixture.store.requests(WRITE), 0);
 
-        assert_eq!((scene.round().await, [1, 2, 3].map(|id| scene.quantity(id))), (None, [5, 1, 1]));
-        assert_eq!(scene.issues(), ["stock_rejected", "stock_unknown"]);
+        assert_eq!((fixture.round().await, [1, 2, 3].map(|id| fixture.quantity(id))), (None, [5, 1, 1]));
+        assert_eq!(fixture.issues(), ["stock_rejected", "stock_unknown"]);
         let operator = world.caller(TENANT, "operator", &["operations:read", "orders:read"]);
         let listed = operator.get("/v1/stuck").await.expect(200).text();
         assert!(listed.contains("LOCKED (Invalid ID.)") && listed.contains("MISSING (only in the shop)"), "{listed}");
 
-        scene.store.with(|store| store.locked = None);
-        scene.erp.with(|erp| erp.on_hand.insert("MISSING".to_owned(), 5));
-        assert_eq!((scene.round().await, [1, 2, 3].map(|id| scene.quantity(id))), (None, [5, 5, 5]));
-        assert_eq!(scene.issues(), [] as [Value; 0]);
+        fixture.store.with(|store| store.locked = None);
+        fixture.erp.with(|erp| erp.on_hand.insert("MISSING".to_owned(), 5));
+        assert_eq!((fixture.round().await, [1, 2, 3].map(|id| fixture.quantity(id))), (None, [5, 5, 5]));
+        assert_eq!(fixture.issues(), [] as [Value; 0]);
     }
 
     async fn a_large_catalogue_is_paged_and_survives_a_product_that_crashes_the_shop(world: World) {
-        let scene = Scene::new(&world, 0, 5).await;
+        let fixture = Fixture::new(&world, 0, 5).await;
         for id in 2..=600 {
-            scene.store.with(|store| store.add(id, &format!("S{id}"), 0));
-            scene.erp.with(|erp| erp.on_hand.insert(format!("S{id}"), 5));
+            fixture.store.with(|store| store.add(id, &format!("S{id}"), 0));
+            fixture.erp.with(|erp| erp.on_hand.insert(format!("S{id}"), 5));
         }
-        scene.store.with(|store| store.crashing = Some(2));
-        assert!(scene.round().await.is_some());
-        assert_eq!((scene.store.requests(WRITE), world.count("stock")), (12, 600));
-        let wrong = || (1..=600).filter(|id| scene.quantity(*id) != 5).count();
+        fixture.store.with(|store| store.crashing = Some(2));
+        assert!(fixture.round().await.is_some());
+        assert_eq!((fixture.store.requests(WRITE), world.count("stock")), (12, 600));
+        let wrong = || (1..=600).filter(|id| fixture.quantity(*id) != 5).count();
         // Each round gets through half of what is left behind the bad product, on average.
         for _ in 0..40 {
             if wrong() > 1 {
-                scene.round().await;
+                fixture.round().await;
             }
         }
-        assert_eq!((wrong(), scene.quantity(2)), (1, 0));
+        assert_eq!((wrong(), fixture.quantity(2)), (1, 0));
     }
 
     async fn variations_and_mapped_skus_are_previewed_and_synced(world: World) {
-        let scene = Scene::new(&world, 5, 5).await;
+        let fixture = Fixture::new(&world, 5, 5).await;
         world.database().execute(r##"UPDATE shops SET settings = '{"skus":{"old":"NEW","#12":"L"}}'"##);
-        scene.store.with(|store| {
+        fixture.store.with(|store| {
             store.add(2, "old", 1);
             store.add_with(10, "", &json!({"type": "variable", "manage_stock": false, "stock_quantity": null}));
             store.add_with(11, "S", &json!({"type": "variation", "parent_id": 10}));
@@ -217,32 +217,32 @@ on_both_databases! {
                 store.add_with(id + 1, of_variation, &json!({"type": "variation", "parent_id": id, "manage_stock": "parent"}));
             }
         });
-        scene.erp.with(|erp| erp.on_hand.extend(["NEW", "S", "L", "ONE", "MIXED", "SPARE"].map(|sku| (sku.to_owned(), 7))));
+        fixture.erp.with(|erp| erp.on_hand.extend(["NEW", "S", "L", "ONE", "MIXED", "SPARE"].map(|sku| (sku.to_owned(), 7))));
         let before = world.database().everything();
-        let preview = scene.cli(&["preview"]);
+        let preview = fixture.cli(&["preview"]);
         assert_eq!(
             String::from_utf8_lossy(&preview.stdout),
             "NEW\t1 -> 7\nS\t0 -> 7\nL\t0 -> 7\nONE\t0 -> 7\n\
              MIXED\tskipped: variations with other SKUs share its stock\nSPARE\tonly in the ERP\n"
         );
         assert!(String::from_utf8_lossy(&preview.stderr).contains("Read 9 products from the shop"));
-        assert_eq!((scene.store.requests(WRITE), world.database().everything()), (0, before));
+        assert_eq!((fixture.store.requests(WRITE), world.database().everything()), (0, before));
 
-        scene.store.with(|store| store.is_old = true);
-        assert_eq!((scene.round().await, [2, 11, 12, 20, 30].map(|id| scene.quantity(id))), (None, [7, 7, 7, 7, 0]));
+        fixture.store.with(|store| store.is_old = true);
+        assert_eq!((fixture.round().await, [2, 11, 12, 20, 30].map(|id| fixture.quantity(id))), (None, [7, 7, 7, 7, 0]));
     }
 
     async fn only_the_holder_of_the_lease_writes(world: World) {
-        let (scene, other) = (Scene::new(&world, 3, 10).await, syncer(&world));
+        let (fixture, other) = (Fixture::new(&world, 3, 10).await, syncer(&world));
         // The fake responds to nothing while it waits, so a second round would not end.
-        interrupted_round(&scene, async { other.run_once().await.expect("the database works") }).await;
-        assert_eq!((scene.quantity(1), scene.store.requests(WRITE)), (10, 1));
+        interrupted_round(&fixture, async { other.run_once().await.expect("the database works") }).await;
+        assert_eq!((fixture.quantity(1), fixture.store.requests(WRITE)), (10, 1));
 
-        scene.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 20));
-        interrupted_round(&scene, async { world.database().execute("UPDATE stock_syncs SET lease_token = 'other'") }).await;
-        interrupted_round(&scene, async { drop(scene.cli(&["disable"])) }).await;
+        fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 20));
+        interrupted_round(&fixture, async { world.database().execute("UPDATE stock_syncs SET lease_token = 'other'") }).await;
+        interrupted_round(&fixture, async { drop(fixture.cli(&["disable"])) }).await;
         make_due(&world);
         other.run_once().await.expect("the database works");
-        assert_eq!((scene.quantity(1), scene.store.requests(WRITE)), (10, 1));
+        assert_eq!((fixture.quantity(1), fixture.store.requests(WRITE)), (10, 1));
     }
 }

@@ -107,9 +107,9 @@ pub(super) fn cases(guarded: bool) -> Vec<Claim> {
         }),
         ("a key is found expired", |_, state| received(state).any(|received| received == Received::Expired)),
         ("a rejection is replayed although it would now succeed", |_, state| {
-            let refused =
+            let rejected =
                 |received| matches!(received, Received::Replay(answer, _) if answer.outcome == Outcome::OutOfStock);
-            state.in_stock && received(state).any(refused)
+            state.in_stock && received(state).any(rejected)
         }),
         ("the cleaner has forgotten the key", |_, state| state.claim.is_none() && !state.executions.is_empty()),
         ("a forgotten key is claimed anew", |_, state| {

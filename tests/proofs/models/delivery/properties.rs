@@ -2,14 +2,14 @@
 
 use stateright::{Model, Property};
 
-use super::{Doubt, Order, Place, Protocol, Relay, State, Verification};
+use super::{Order, Place, Protocol, Relay, State, Uncertainty, Verification};
 
 /// The promise of the whole.
 pub(super) const ONCE: &str = "the ERP has the order at most once";
 /// The reported state of an order agrees with the ERP.
 pub(super) const THERE: &str = "what is delivered is there";
 /// See [`THERE`].
-pub(super) const ABSENT: &str = "what is refused, withdrawn or abandoned is not there and does not come";
+pub(super) const ABSENT: &str = "what is rejected, withdrawn or abandoned is not there and does not come";
 /// See [`THERE`].
 pub(super) const CANCELLED: &str = "a cancelled order is not there, or cancelled there too";
 /// A reported result is never revoked.
@@ -29,7 +29,8 @@ pub(super) fn of(verification: Verification) -> Vec<Property<Protocol>> {
         }
         Verification::LookupAndWait => {
             Property::sometimes("not found counts, once the settle window is over", |_, state: &State| {
-                relays(state).any(|relay| matches!(relay, Relay::MaySend(lease, Doubt::None) if lease.doubt.is_some()))
+                relays(state)
+                    .any(|relay| matches!(relay, Relay::MaySend(lease, Uncertainty::None) if lease.unknown.is_some()))
             })
         }
         Verification::Resend => Property::sometimes("what is there is sent again", |_, state: &State| {
@@ -37,7 +38,7 @@ pub(super) fn of(verification: Verification) -> Vec<Property<Protocol>> {
         }),
         Verification::Manual => Property::sometimes("an operator resends it", |_, state: &State| {
             relays(state).any(
-                |relay| matches!(relay, Relay::Asking(lease, _) if lease.resend_requested && lease.doubt.is_some()),
+                |relay| matches!(relay, Relay::Asking(lease, _) if lease.resend_requested && lease.unknown.is_some()),
             )
         }),
     });
@@ -49,7 +50,7 @@ fn promises() -> Vec<Property<Protocol>> {
         Property::always(ONCE, |_, state: &State| state.erp.orders <= 1),
         Property::always(THERE, |_, state: &State| state.message.place != Place::Delivered || state.erp.orders == 1),
         Property::always(ABSENT, |_, state: &State| match state.message.place {
-            Place::Refused | Place::Withdrawn | Place::Abandoned => state.erp.is_surely_absent(),
+            Place::Rejected | Place::Withdrawn | Place::Abandoned => state.erp.is_surely_absent(),
             Place::Waiting | Place::Leased | Place::DeadLetter | Place::Delivered => true,
         }),
         Property::always(CANCELLED, |_, state: &State| {
@@ -89,10 +90,10 @@ fn cases() -> Vec<Property<Protocol>> {
         Property::sometimes("the ERP agrees to cancel", |_, state: &State| {
             state.order == Order::Cancelled && state.erp.cancelled && state.erp.orders == 1
         }),
-        Property::sometimes("an order that is being cancelled is refused", |_, state: &State| {
-            state.order == Order::Cancelled && state.message.place == Place::Refused
+        Property::sometimes("an order that is being cancelled is rejected", |_, state: &State| {
+            state.order == Order::Cancelled && state.message.place == Place::Rejected
         }),
-        Property::sometimes("the ERP refuses the order", |_, state: &State| state.order == Order::Rejected),
+        Property::sometimes("the ERP rejects the order", |_, state: &State| state.order == Order::Rejected),
         Property::sometimes("it becomes a dead letter", |_, state: &State| state.message.place == Place::DeadLetter),
         Property::sometimes("it is parked although the ERP has it", |_, state: &State| {
             state.message.place == Place::DeadLetter && state.erp.orders == 1

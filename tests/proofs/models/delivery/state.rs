@@ -57,7 +57,7 @@ impl Erp {
     }
 
     pub(super) fn works_on_what_is_old(&self) -> bool {
-        self.requests.iter().any(|request| request.answer.is_none() && request.before_doubt)
+        self.requests.iter().any(|request| request.answer.is_none() && request.before_unknown)
     }
 
     /// Whether it does not have the order, and will not get it from what is on its way.

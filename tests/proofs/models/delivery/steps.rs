@@ -3,8 +3,8 @@
 use stateright::{Model, Property};
 
 use super::{
-    Action, BUDGET, Doubt, Erp, Flaw, Lease, Message, Order, Outcome, Place, Protocol, Relay, Report, Request, Since,
-    State, Verification, properties,
+    Action, BUDGET, Erp, Flaw, Lease, Message, Order, Outcome, Place, Protocol, Relay, Report, Request, Since, State,
+    Uncertainty, Verification, properties,
 };
 
 /// A relay that dies in the middle; with one that is late that is enough for a takeover of a
@@ -27,7 +27,7 @@ impl Model for Protocol {
                 place: Place::Waiting,
                 token: 0,
                 lease_is_over: false,
-                doubt: None,
+                unknown: None,
                 resend_requested: false,
                 counted_attempts: 0,
             },
@@ -55,7 +55,7 @@ impl Model for Protocol {
         if state.message.place == Place::Leased && !state.message.lease_is_over && may_end {
             actions.push(Action::LeaseEnds);
         }
-        if state.message.doubt == Some(Since { window_is_over: false }) && !state.erp.works_on_what_is_old() {
+        if state.message.unknown == Some(Since { window_is_over: false }) && !state.erp.works_on_what_is_old() {
             actions.push(Action::WindowEnds);
         }
         match state.order {
@@ -75,7 +75,7 @@ impl Model for Protocol {
         match action {
             Action::Lease(relay) => self.lease(&mut next, relay),
             Action::Verify(relay) => self.verify(&mut next, relay),
-            Action::LookFails(relay) => next.report(relay, Outcome::Unknown, Doubt::Kept),
+            Action::LookFails(relay) => next.report(relay, Outcome::Unknown, Uncertainty::Kept),
             Action::DoNotSend(relay) => {
                 let Relay::MaySend(_, absent) = next.relays[relay] else { return None };
                 next.report(relay, Outcome::NotDelivered, absent);
@@ -86,7 +86,7 @@ impl Model for Protocol {
             Action::Settle(relay) => self.settle(&mut next, relay)?,
             Action::Crash(relay) => next.crash(relay),
             Action::LeaseEnds => next.end_lease(),
-            Action::WindowEnds => next.message.doubt = Some(Since { window_is_over: true }),
+            Action::WindowEnds => next.message.unknown = Some(Since { window_is_over: true }),
             Action::Decide(token) => self.decide(&mut next, token)?,
             Action::ErpChanges => {
                 next.erp.changes -= 1;
@@ -133,7 +133,7 @@ impl Protocol {
             Relay::Idle => return,
             Relay::Leased(lease) => {
                 actions.push(Action::Verify(number));
-                if lease.doubt.is_some() && self.looks() {
+                if lease.unknown.is_some() && self.looks() {
                     actions.push(Action::LookFails(number));
                 }
             }
@@ -183,11 +183,11 @@ impl Protocol {
         let message = &mut state.message;
         if message.place == Place::Leased {
             // What a lost relay did until its lease ended is not known.
-            let takes_old = self.has(Flaw::TakeoverWithOldDoubt) && message.doubt.is_some();
-            if !takes_old && !self.has(Flaw::TakeoverWithoutDoubt) {
-                message.doubt = Some(Since { window_is_over: false });
+            let takes_old = self.has(Flaw::TakeoverKeepsOldWindow) && message.unknown.is_some();
+            if !takes_old && !self.has(Flaw::TakeoverAssumesNotSent) {
+                message.unknown = Some(Since { window_is_over: false });
                 for request in &mut state.erp.requests {
-                    request.before_doubt = request.before_lease_end;
+                    request.before_unknown = request.before_lease_end;
                 }
             }
             message.counted_attempts += 1;
@@ -195,32 +195,36 @@ impl Protocol {
         message.place = Place::Leased;
         message.token += 1;
         message.lease_is_over = false;
-        let Message { token, doubt, resend_requested, counted_attempts, .. } = *message;
+        let Message { token, unknown, resend_requested, counted_attempts, .. } = *message;
         if !self.has(Flaw::PermissionStays) {
             message.resend_requested = false;
         }
         for request in &mut state.erp.requests {
             request.before_lease_end = true;
         }
-        state.relays[relay] = Relay::Leased(Lease { token, doubt, resend_requested, counted_attempts });
+        state.relays[relay] = Relay::Leased(Lease { token, unknown, resend_requested, counted_attempts });
     }
 
     fn verify(&self, state: &mut State, relay: usize) {
         let Relay::Leased(lease) = state.relays[relay] else { return };
-        let Some(since) = lease.doubt.filter(|_| !self.has(Flaw::SendsUnverified)) else {
-            state.relays[relay] = Relay::MaySend(lease, Doubt::None);
+        let Some(since) = lease.unknown.filter(|_| !self.has(Flaw::SendsUnverified)) else {
+            state.relays[relay] = Relay::MaySend(lease, Uncertainty::None);
             return;
         };
         let is_found = state.erp.orders > 0;
         let absence_counts = since.window_is_over || self.has(Flaw::AbsenceCountsAtOnce);
         match self.verification {
-            Verification::Resend => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
-            Verification::Manual if lease.resend_requested => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
-            Verification::Manual => state.report(relay, Outcome::Manual, Doubt::Kept),
-            _ if is_found => state.report(relay, Outcome::Taken, Doubt::None),
-            Verification::LookupThenSend => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
-            Verification::LookupAndWait if absence_counts => state.relays[relay] = Relay::MaySend(lease, Doubt::None),
-            Verification::LookupAndWait => state.report(relay, Outcome::Unknown, Doubt::Kept),
+            Verification::Resend => state.relays[relay] = Relay::MaySend(lease, Uncertainty::Kept),
+            Verification::Manual if lease.resend_requested => {
+                state.relays[relay] = Relay::MaySend(lease, Uncertainty::Kept);
+            }
+            Verification::Manual => state.report(relay, Outcome::Manual, Uncertainty::Kept),
+            _ if is_found => state.report(relay, Outcome::Taken, Uncertainty::None),
+            Verification::LookupThenSend => state.relays[relay] = Relay::MaySend(lease, Uncertainty::Kept),
+            Verification::LookupAndWait if absence_counts => {
+                state.relays[relay] = Relay::MaySend(lease, Uncertainty::None);
+            }
+            Verification::LookupAndWait => state.report(relay, Outcome::Unknown, Uncertainty::Kept),
         }
     }
 
@@ -228,12 +232,12 @@ impl Protocol {
         let Relay::Asking(lease, _) = state.relays[relay] else { return None };
         let outcome = state.erp.request(lease.token)?.answer?;
         let another_may_come = self.verification == Verification::LookupThenSend
-            && lease.doubt == Some(Since { window_is_over: false })
+            && lease.unknown == Some(Since { window_is_over: false })
             && !self.has(Flaw::RejectionIsFinal);
-        if outcome == Outcome::Refused && another_may_come {
-            state.report(relay, Outcome::Unknown, Doubt::Kept);
+        if outcome == Outcome::Rejected && another_may_come {
+            state.report(relay, Outcome::Unknown, Uncertainty::Kept);
         } else {
-            state.report(relay, outcome, Doubt::None);
+            state.report(relay, outcome, Uncertainty::None);
         }
         Some(())
     }
@@ -242,14 +246,14 @@ impl Protocol {
         let Relay::Asking(..) = state.relays[relay] else { return None };
         let ask = self.verification == Verification::Manual;
         let outcome = if ask { Outcome::Manual } else { Outcome::Unknown };
-        state.report(relay, outcome, Doubt::Arose);
+        state.report(relay, outcome, Uncertainty::Raised);
         Some(())
     }
 
     fn decide(&self, state: &mut State, token: u8) -> Option<()> {
         let erp = &mut state.erp;
         let makes_a_second = matches!(self.verification, Verification::LookupAndWait | Verification::Manual);
-        let outcome = if erp.takes_it { Outcome::Taken } else { Outcome::Refused };
+        let outcome = if erp.takes_it { Outcome::Taken } else { Outcome::Rejected };
         if erp.takes_it && (erp.orders == 0 || makes_a_second) {
             erp.orders += 1;
         }
@@ -265,18 +269,18 @@ impl Protocol {
         if !holds_it && !self.has(Flaw::NoFencing) {
             return Some(());
         }
-        message.doubt = match report.doubt {
-            Doubt::None => None,
-            Doubt::Kept => lease.doubt,
-            Doubt::Arose => Some(Since { window_is_over: false }),
+        message.unknown = match report.unknown {
+            Uncertainty::None => None,
+            Uncertainty::Kept => lease.unknown,
+            Uncertainty::Raised => Some(Since { window_is_over: false }),
         };
-        if report.doubt == Doubt::Arose {
-            state.erp.requests.iter_mut().for_each(|request| request.before_doubt = true);
+        if report.unknown == Uncertainty::Raised {
+            state.erp.requests.iter_mut().for_each(|request| request.before_unknown = true);
         }
         message.resend_requested = false;
         match report.outcome {
             Outcome::Taken => state.apply(Place::Delivered),
-            Outcome::Refused => state.apply(Place::Refused),
+            Outcome::Rejected => state.apply(Place::Rejected),
             Outcome::Manual => message.place = Place::DeadLetter,
             Outcome::NotDelivered | Outcome::Unknown => {
                 message.counted_attempts = lease.counted_attempts + 1;
@@ -288,7 +292,7 @@ impl Protocol {
 
     fn cancel(&self, state: &mut State) {
         let is_open = matches!(state.message.place, Place::Waiting | Place::DeadLetter);
-        if is_open && (state.message.doubt.is_none() || self.has(Flaw::WithdrawsInDoubt)) {
+        if is_open && (state.message.unknown.is_none() || self.has(Flaw::WithdrawsUnknownOutcome)) {
             state.message.place = Place::Withdrawn;
             state.order = Order::Cancelled;
         } else {
@@ -298,15 +302,15 @@ impl Protocol {
 }
 
 impl State {
-    fn report(&mut self, relay: usize, outcome: Outcome, doubt: Doubt) {
+    fn report(&mut self, relay: usize, outcome: Outcome, unknown: Uncertainty) {
         if let Relay::Leased(lease) | Relay::MaySend(lease, _) | Relay::Asking(lease, _) = self.relays[relay] {
-            self.relays[relay] = Relay::Reporting(lease, Report { outcome, doubt });
+            self.relays[relay] = Relay::Reporting(lease, Report { outcome, unknown });
         }
     }
 
     fn send(&mut self, relay: usize) -> Option<()> {
         let Relay::MaySend(lease, absent) = self.relays[relay] else { return None };
-        let request = Request { token: lease.token, answer: None, before_doubt: false, before_lease_end: false };
+        let request = Request { token: lease.token, answer: None, before_unknown: false, before_lease_end: false };
         self.erp.requests.push(request);
         self.erp.requests.sort_by_key(|request| request.token);
         self.relays[relay] = Relay::Asking(lease, absent);
@@ -331,8 +335,8 @@ impl State {
         self.message.place = place;
         self.order = match (place, self.order) {
             (Place::Delivered, Order::Accepted) => Order::Confirmed,
-            (Place::Refused | Place::Abandoned, Order::Cancelling) => Order::Cancelled,
-            (Place::Refused | Place::Abandoned, _) => Order::Rejected,
+            (Place::Rejected | Place::Abandoned, Order::Cancelling) => Order::Cancelled,
+            (Place::Rejected | Place::Abandoned, _) => Order::Rejected,
             (_, order) => order,
         };
     }

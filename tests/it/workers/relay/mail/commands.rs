@@ -77,18 +77,18 @@ on_both_databases! {
         for (key, customer) in [("1", json!({"name": "Jana"})), ("2", json!({"email": "nobody"})), ("3", json!({"email": "a@b.example\r\nBcc: c@d.example"})), ("4", json!({"email": "\"a\\\"b\"@shop.example"}))] {
             let order_id = order_of(&shop, key, &customer).await;
             let body = json!({"orderId": order_id, "template": "order-confirmation"});
-            let refused = shop.post("/v1/messages", &format!("to-{key}"), &body).await.expect(409);
-            assert_eq!((refused.error(), &refused.json()["orderId"]), ("NoRecipient".into(), &json!(order_id)));
+            let rejected = shop.post("/v1/messages", &format!("to-{key}"), &body).await.expect(409);
+            assert_eq!((rejected.error(), &rejected.json()["orderId"]), ("NoRecipient".into(), &json!(order_id)));
         }
-        // A mail that tells of a payment needs one. The refusal is kept, and a payment afterwards
+        // A mail that tells of a payment needs one. The rejection is kept, and a payment afterwards
         // does not change it.
         let order_id = order(&shop, "5").await;
         let body = json!({"orderId": order_id, "template": "payment-received"});
-        let refused = shop.post("/v1/messages", "to-5", &body).await.expect(409);
-        assert_eq!((refused.error(), &refused.json()["orderId"]), ("NothingPaid".into(), &json!(order_id)));
+        let rejected = shop.post("/v1/messages", "to-5", &body).await.expect(409);
+        assert_eq!((rejected.error(), &rejected.json()["orderId"]), ("NothingPaid".into(), &json!(order_id)));
         pay(&shop, "p", &order_id).await;
         let again = shop.post("/v1/messages", "to-5", &body).await.expect(409);
-        assert_eq!((&again.body, again.header("idempotent-replayed")), (&refused.body, Some("true")));
+        assert_eq!((&again.body, again.header("idempotent-replayed")), (&rejected.body, Some("true")));
         assert_eq!(world.count("messages"), 0);
         assert_eq!(world.rows("SELECT count(*) AS mails FROM outbox WHERE destination = 'mail'"), [json!({"mails": 0})]);
     }

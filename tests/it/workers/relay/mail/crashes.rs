@@ -44,7 +44,7 @@ on_both_databases! {
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unknown"]);
     }
 
-    /// Who is killed cannot tell how far it got: it is a doubt, even if nothing was sent.
+    /// Who is killed cannot tell how far it got: the outcome is unknown, even if nothing was sent.
     async fn killed_before_the_mail_was_sent(world: World) {
         let server = FakeSmtp::start();
         let shop = shop_with_mail(&world, &server);

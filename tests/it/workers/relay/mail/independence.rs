@@ -87,7 +87,7 @@ on_both_databases! {
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
     }
 
-    /// What was to be told of a refused order is held back until the order is replaced. A mail is
+    /// What was to be told of a rejected order is held back until the order is replaced. A mail is
     /// not.
     async fn rejected_order_does_not_block_its_mail(world: World) {
         let (erp, server, relay) = (FakeErp::start(), FakeSmtp::start(), ManualRelay::new(&world, &[]));

@@ -140,10 +140,10 @@ async fn recipient_is_redacted_from_replies() {
     let server = FakeSmtp::start();
     let mailer = mailer(&server.url(), true).expect("it is well configured");
     server.script(&[Step::Reply(Phase::Recipient, "550 5.1.1 <jana@customer.example> is nobody")]);
-    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not refused") };
+    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not rejected") };
     assert_eq!(words, "the mail server replied 550: 5.1.1 <the recipient> is nobody");
     server.script(&[Step::Reply(Phase::Recipient, "550 5.1.1 <JANA@Customer.Example> is nobody")]);
-    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not refused") };
+    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not rejected") };
     assert_eq!(words, "the mail server replied 550: 5.1.1 <the recipient> is nobody");
     let abroad = mailer.send(&email("jürgen@customer.example"), Instant::now() + LONG, || ()).await;
     assert_eq!(meaning(&abroad), "refused", "the server takes ASCII only: {abroad:?}");
@@ -165,8 +165,8 @@ async fn ssrf_and_encryption_rules_are_enforced() {
     let plain = server.url();
     // A server that speaks no TLS, where TLS is wanted from the first byte.
     let wrapped = mailer(&plain.replace("smtp:", "smtps:"), true).expect("it is well configured");
-    let refused = send(&wrapped, LONG).await;
-    assert!(matches!(&refused, Err(Failure::Unreachable(said)) if said.contains("TLS")), "{refused:?}");
+    let rejected = send(&wrapped, LONG).await;
+    assert!(matches!(&rejected, Err(Failure::Unreachable(said)) if said.contains("TLS")), "{rejected:?}");
     let before = server.conversations();
     for (url, words) in [
         (plain.as_str(), "in a private network"),
@@ -175,13 +175,13 @@ async fn ssrf_and_encryption_rules_are_enforced() {
         ("smtps://no-such-host.invalid", "cannot be resolved"),
     ] {
         // A literal address is looked at when the connection is made, a name when it is resolved.
-        let refused = match mailer(url, false) {
+        let rejected = match mailer(url, false) {
             Ok(mailer) => send(&mailer, LONG).await,
             Err(failure) => Err(failure),
         };
         assert!(
-            matches!(&refused, Err(Failure::Misconfigured(said) | Failure::Unreachable(said)) if said.contains(words)),
-            "{url}: {refused:?}"
+            matches!(&rejected, Err(Failure::Misconfigured(said) | Failure::Unreachable(said)) if said.contains(words)),
+            "{url}: {rejected:?}"
         );
     }
     assert_eq!(server.conversations(), before, "nothing was connected to");
@@ -193,10 +193,10 @@ async fn ssrf_and_encryption_rules_are_enforced() {
         "smtp://mail.example/path",
         "mail.example",
     ] {
-        let refused = mailer(url, true).map(|_| ());
+        let rejected = mailer(url, true).map(|_| ());
         assert!(
-            matches!(&refused, Err(Failure::Misconfigured(said)) if !said.contains("hunter2")),
-            "{url}: {refused:?}"
+            matches!(&rejected, Err(Failure::Misconfigured(said)) if !said.contains("hunter2")),
+            "{url}: {rejected:?}"
         );
     }
 }

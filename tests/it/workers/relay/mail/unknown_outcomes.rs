@@ -69,8 +69,8 @@ on_both_databases! {
         let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let (shop, message_id, operation_id) = unresolved(&world, &server, &relay, Step::AcceptThenCut).await;
         let named = json!({"outcome": "delivered", "erpReference": "SO-1"});
-        let refused = decide(&shop, &operation_id, "resolve", "n", &named).await.expect(400);
-        assert_eq!(refused.json()["details"][0]["pointer"], "/erpReference");
+        let rejected = decide(&shop, &operation_id, "resolve", "n", &named).await.expect(400);
+        assert_eq!(rejected.json()["details"][0]["pointer"], "/erpReference");
         let orders = world.rows("SELECT * FROM orders");
         decide(&shop, &operation_id, "resolve", "d", &json!({"outcome": "delivered"})).await.expect(200);
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));

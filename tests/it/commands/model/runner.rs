@@ -7,12 +7,12 @@ use std::fmt::Write;
 use order_service::db::Db;
 use order_service::store::api_key;
 
-use super::ask::Asked;
 use super::contract::{Model, TENANT_OF, Verdict, unrecorded};
+use super::requests::KeyedIntent;
+use super::resolve;
 use super::rows::{self, Names};
 use super::spelling::Spelling;
 use super::step::{Rights, Step, Try};
-use super::wish;
 use support::database::Database;
 use support::erp::FakeErp;
 use support::http::{Caller, Response, send};
@@ -26,7 +26,7 @@ pub(super) const READ: [&str; 4] = ["orders:read", "payments:read", "stock:read"
 /// The scopes that command.
 pub(super) const WRITE: [&str; 4] = ["orders:write", "payments:write", "stock:write", "messages:write"];
 /// What all sequences of a test share.
-pub struct Ground<'a> {
+pub struct Fixture<'a> {
     /// The database that the service runs on.
     pub database: &'a Database,
     /// A connection of its own, for keys and for the cleaner.
@@ -42,12 +42,12 @@ pub struct Ground<'a> {
 }
 
 /// One sequence.
-pub struct Play<'a, 'b> {
-    pub(super) ground: &'a mut Ground<'b>,
+pub struct Runner<'a, 'b> {
+    pub(super) fixture: &'a mut Fixture<'b>,
     pub(super) names: Names,
     pub(super) api_keys: Vec<[ApiKey; 2]>,
     pub(super) model: Model,
-    tried: Vec<Asked>,
+    tried: Vec<KeyedIntent>,
     /// The requests and responses, for the failure report.
     pub(super) log: String,
 }
@@ -61,7 +61,7 @@ pub(super) struct ApiKey {
 
 /// A try, ready to be sent.
 struct Attempt {
-    asked: Asked,
+    keyed: KeyedIntent,
     slot: usize,
     spelling: Spelling,
 }
@@ -70,9 +70,9 @@ struct Attempt {
 ///
 /// # Errors
 /// Where the service and the model part, behind all that was sent and answered before.
-pub async fn play(ground: &mut Ground<'_>, number: usize, steps: &[Step]) -> Verdict {
+pub async fn play(fixture: &mut Fixture<'_>, number: usize, steps: &[Step]) -> Verdict {
     let tenants = [format!("t{number}a"), format!("t{number}b")];
-    let mut play = Play::begin(ground, Names { tenants, clients: CLIENTS });
+    let mut play = Runner::begin(fixture, Names { tenants, clients: CLIENTS });
     let mut verdict = Ok(());
     for step in steps {
         verdict = play.step(step).await;
@@ -80,24 +80,24 @@ pub async fn play(ground: &mut Ground<'_>, number: usize, steps: &[Step]) -> Ver
             break;
         }
     }
-    let verdict = verdict.and_then(|()| rows::compare(&play.model, &play.names, play.ground.database));
+    let verdict = verdict.and_then(|()| rows::compare(&play.model, &play.names, play.fixture.database));
     play.end();
     verdict.map_err(|difference| format!("{}\n{difference}", play.log))
 }
 
-impl<'a, 'b> Play<'a, 'b> {
-    fn begin(ground: &'a mut Ground<'b>, names: Names) -> Self {
+impl<'a, 'b> Runner<'a, 'b> {
+    fn begin(fixture: &'a mut Fixture<'b>, names: Names) -> Self {
         let api_keys = (0..CLIENTS.len())
             .map(|client| {
                 [0, 1].map(|_| {
                     let tenant = &names.tenants[TENANT_OF[client]];
-                    let key = api_key::issue(ground.db, tenant, CLIENTS[client], &[READ, WRITE].concat());
+                    let key = api_key::issue(fixture.db, tenant, CLIENTS[client], &[READ, WRITE].concat());
                     let key = key.unwrap_or_else(|error| panic!("a key can be issued: {error}"));
-                    ApiKey { caller: ground.caller.with_api_key(Some(key)), rights: Rights::All }
+                    ApiKey { caller: fixture.caller.with_api_key(Some(key)), rights: Rights::All }
                 })
             })
             .collect();
-        Play { ground, names, api_keys, model: Model::default(), tried: Vec::new(), log: String::new() }
+        Runner { fixture, names, api_keys, model: Model::default(), tried: Vec::new(), log: String::new() }
     }
 
     /// The cleaner asks every tenant, so those that are done with are taken from its way.
@@ -105,7 +105,7 @@ impl<'a, 'b> Play<'a, 'b> {
         let [one, other] = &self.names.tenants;
         let deletes = ["issues", "api_keys", "clients", "tenants"]
             .map(|table| format!("DELETE FROM {table} WHERE tenant_id IN ('{one}', '{other}')"));
-        self.ground.database.execute(&deletes.join("; "));
+        self.fixture.database.execute(&deletes.join("; "));
     }
 
     async fn step(&mut self, step: &Step) -> Verdict {
@@ -148,23 +148,23 @@ impl<'a, 'b> Play<'a, 'b> {
         let count = self.tried.len();
         let earlier = |nth: usize| (count > 0).then(|| self.tried[nth % count].clone());
         let attempt = match what {
-            Try::New { client, slot, key, wish, spelling } => {
-                let ask = wish::ask(&self.model, *client, wish);
-                let asked = Asked { client: *client, key: format!("k\"{key}"), ask };
-                Attempt { asked, slot: *slot, spelling: spelling.clone() }
+            Try::New { client, slot, key, draft, spelling } => {
+                let intent = resolve::intent(&self.model, *client, draft);
+                let keyed = KeyedIntent { client: *client, key: format!("k\"{key}"), intent };
+                Attempt { keyed, slot: *slot, spelling: spelling.clone() }
             }
             Try::Again { nth, client, slot, spelling } => {
-                let mut asked = earlier(*nth)?;
-                asked.client = client.unwrap_or(asked.client);
-                Attempt { asked, slot: *slot, spelling: spelling.clone() }
+                let mut keyed = earlier(*nth)?;
+                keyed.client = client.unwrap_or(keyed.client);
+                Attempt { keyed, slot: *slot, spelling: spelling.clone() }
             }
             Try::Otherwise { nth, slot, number, spelling } => {
-                let mut asked = earlier(*nth)?;
-                asked.ask = asked.ask.changed(*number);
-                Attempt { asked, slot: *slot, spelling: spelling.clone() }
+                let mut keyed = earlier(*nth)?;
+                keyed.intent = keyed.intent.changed(*number);
+                Attempt { keyed, slot: *slot, spelling: spelling.clone() }
             }
         };
-        self.tried.push(attempt.asked.clone());
+        self.tried.push(attempt.keyed.clone());
         Some(attempt)
     }
 
@@ -187,7 +187,7 @@ impl<'a, 'b> Play<'a, 'b> {
             let fits = self
                 .judge_in(&mut self.model.clone(), one, first)
                 .and_then(|mut model| self.judge_in(&mut model, other, second))
-                .and_then(|model| rows::compare(&model, &self.names, self.ground.database).map(|()| model));
+                .and_then(|model| rows::compare(&model, &self.names, self.fixture.database).map(|()| model));
             match fits {
                 Ok(model) => {
                     self.model = model;
@@ -201,46 +201,46 @@ impl<'a, 'b> Play<'a, 'b> {
 
     /// The model after this try; the rights of the API key are looked at before anything else.
     fn judge_in(&self, model: &mut Model, attempt: &Attempt, answer: &Response) -> Result<Model, String> {
-        match self.api_keys[attempt.asked.client][attempt.slot].rights {
+        match self.api_keys[attempt.keyed.client][attempt.slot].rights {
             Rights::Revoked => unrecorded(answer, 401, "Unauthenticated")?,
             Rights::ReadOnly => unrecorded(answer, 403, "Forbidden")?,
-            Rights::All | Rights::WriteOnly => model.judge(&attempt.asked, answer)?,
+            Rights::All | Rights::WriteOnly => model.judge(&attempt.keyed, answer)?,
         }
         Ok(model.clone())
     }
 
     fn request(&self, attempt: &Attempt) -> reqwest::RequestBuilder {
-        let Attempt { asked, slot, spelling } = attempt;
-        let ask = &asked.ask;
-        let caller = &self.api_keys[asked.client][*slot].caller;
-        let path = ask.kind.path(&spelling.segment(&ask.target));
-        let mut request = caller.request(ask.kind.method(), &path);
-        request = request.header("Idempotency-Key", spelling.key(&asked.key));
-        if let Some(tags) = &ask.if_match {
+        let Attempt { keyed, slot, spelling } = attempt;
+        let intent = &keyed.intent;
+        let caller = &self.api_keys[keyed.client][*slot].caller;
+        let path = intent.kind.path(&spelling.segment(&intent.target));
+        let mut request = caller.request(intent.kind.method(), &path);
+        request = request.header("Idempotency-Key", spelling.key(&keyed.key));
+        if let Some(tags) = &intent.if_match {
             request = request.header("If-Match", tags);
         }
-        if let Some(tags) = &ask.if_none_match {
+        if let Some(tags) = &intent.if_none_match {
             request = request.header("If-None-Match", tags);
         }
-        match spelling.body(&ask.body, ask.kind.optional_members(), ask.kind.is_order()) {
+        match spelling.body(&intent.body, intent.kind.optional_fields(), intent.kind.is_order()) {
             Some(body) => request.header("Content-Type", "application/json").body(body),
             None => request,
         }
     }
 
     fn note(&mut self, attempt: &Attempt, answer: &Response) {
-        let Asked { client, key, ask } = &attempt.asked;
+        let KeyedIntent { client, key, intent } = &attempt.keyed;
         let Attempt { slot, spelling, .. } = attempt;
         let replayed = answer.header("idempotent-replayed").unwrap_or("-");
         let code = answer.json()["error"].as_str().unwrap_or("done").to_owned();
         let end = if replayed == "true" { "replayed" } else { &code };
-        *self.ground.ends.entry(format!("{} {end}", ask.kind.name())).or_default() += 1;
+        *self.fixture.ends.entry(format!("{} {end}", intent.kind.name())).or_default() += 1;
         writeln!(
             self.log,
             "client {client}, API key {slot}, {} {} key={key} {} {spelling:?}\n  -> {} replayed={replayed} {}",
-            ask.kind.name(),
-            ask.target,
-            ask.body,
+            intent.kind.name(),
+            intent.target,
+            intent.body,
             answer.status.as_u16(),
             answer.text(),
         )

@@ -7,8 +7,8 @@ use order_service::workers::retention::Sweep;
 use sha2::{Digest, Sha256};
 
 use super::contract::{Age, Scope, TENANT_OF};
-use super::play::{CLIENTS, Ground, Play, READ, WRITE};
 use super::rules::{EXPORTS, Message, Tenant};
+use super::runner::{CLIENTS, Fixture, READ, Runner, WRITE};
 use super::step::Rights;
 use crate::workers::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
 use support::erp::Step as Response;
@@ -17,11 +17,11 @@ use support::relay::connect_on as connect;
 /// Long ago, as both databases write it.
 const LONG_AGO: &str = "2020-01-01 00:00:00";
 
-impl Play<'_, '_> {
+impl Runner<'_, '_> {
     pub(super) fn set_rights(&mut self, client: usize, slot: usize, rights: Rights) {
         // A new key stands for a changed one whose cache entry has expired, without the wait.
         let tenant = &self.names.tenants[TENANT_OF[client]];
-        let secret = order_service::store::api_key::issue(self.ground.db, tenant, CLIENTS[client], &READ)
+        let secret = order_service::store::api_key::issue(self.fixture.db, tenant, CLIENTS[client], &READ)
             .expect("a key is issued");
         let key = &mut self.api_keys[client][slot];
         key.caller = key.caller.with_api_key(Some(secret));
@@ -32,7 +32,7 @@ impl Play<'_, '_> {
             Rights::ReadOnly => ("NULL".to_owned(), READ.to_vec()),
             Rights::WriteOnly => ("NULL".to_owned(), WRITE.to_vec()),
         };
-        self.ground.database.execute(&format!(
+        self.fixture.database.execute(&format!(
             "UPDATE api_keys SET revoked_at = {revoked}, scopes = '{}' WHERE key_hash = '{hash}'",
             scopes.join(",")
         ));
@@ -54,7 +54,7 @@ impl Play<'_, '_> {
             CLIENTS[*client],
             command.name(),
         );
-        age_where(self.ground.database, seconds, &condition);
+        age_where(self.fixture.database, seconds, &condition);
         let tenant = &self.model.tenants[TENANT_OF[*client]];
         let claim = self.model.claims.get_mut(&scope).expect("it was found above");
         // What is not final has no end that could come nearer.
@@ -65,8 +65,8 @@ impl Play<'_, '_> {
     }
 
     pub(super) fn clean(&mut self, batch: u32) {
-        let mut sweep = Sweep::begin(self.ground.db, batch).expect("the database answers");
-        while sweep.clean_batch(self.ground.db).expect("the batch is done").is_some() {}
+        let mut sweep = Sweep::begin(self.fixture.db, batch).expect("the database answers");
+        while sweep.clean_batch(self.fixture.db).expect("the batch is done").is_some() {}
         let claims = self.model.claims.iter();
         let forgotten = claims.filter(|(_, claim)| claim.age == Age::Forgotten).map(|(scope, _)| scope.clone());
         let forgotten: Vec<Scope> = forgotten.collect();
@@ -84,7 +84,7 @@ impl Play<'_, '_> {
             self.model.tenants[tenant].reservations.iter_mut().filter(|reservation| reservation.may_expire);
         let Some(reservation) = expiring.nth(nth) else { return };
         let (id, tenant) = (&reservation.id, &self.names.tenants[tenant]);
-        self.ground.database.execute(&format!(
+        self.fixture.database.execute(&format!(
             "UPDATE reservations SET expires_at = '{LONG_AGO}' WHERE tenant_id = '{tenant}' AND reservation_id = '{id}'; \
              UPDATE reservation_lines SET held_until = '{LONG_AGO}' WHERE tenant_id = '{tenant}' \
              AND reservation_id = '{id}' AND held_until IS NOT NULL"
@@ -111,7 +111,7 @@ impl Play<'_, '_> {
         order.status = status;
         order.version += 1;
         let (id, tenant) = (&order.id, &self.names.tenants[tenant]);
-        let Ground { database, erp, relay, .. } = &self.ground;
+        let Fixture { database, erp, relay, .. } = &self.fixture;
         if status == "rejected" {
             erp.script(&[Response::Status(422)]);
         }

@@ -64,7 +64,7 @@ impl Kind {
         }
     }
 
-    /// The member of the answer that names what the command is about.
+    /// The field of the answer that names what the command is about.
     pub fn id_field(self) -> &'static str {
         match self {
             Kind::Create | Kind::Put | Kind::Cancel => "orderId",
@@ -75,9 +75,9 @@ impl Kind {
         }
     }
 
-    /// Members of the body that are optional, and that no body of the model has with another
+    /// Fields of the body that are optional, and that no body of the model has with another
     /// meaning than its own.
-    pub fn optional_members(self) -> &'static [&'static str] {
+    pub fn optional_fields(self) -> &'static [&'static str] {
         match self {
             Kind::Create | Kind::Put => &["shippingAddress", "note", "channel", "externalOrderId", "discounts"],
             Kind::Cancel => &["reason"],
@@ -96,7 +96,7 @@ impl Kind {
 
 /// One intent: everything that the fingerprint covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ask {
+pub struct Intent {
     /// The command.
     pub kind: Kind,
     /// The order, SKU or reservation in the path; empty where the path has none.
@@ -111,10 +111,10 @@ pub struct Ask {
     pub invalid: bool,
 }
 
-impl Ask {
-    /// Text in a member of the body; empty where it is absent.
-    pub fn text(&self, member: &str) -> &str {
-        self.body[member].as_str().unwrap_or("")
+impl Intent {
+    /// Text in a field of the body; empty where it is absent.
+    pub fn text(&self, field: &str) -> &str {
+        self.body[field].as_str().unwrap_or("")
     }
 
     /// The shop's own name of the order, which is unique for ever: channel and id.
@@ -124,7 +124,7 @@ impl Ask {
 
     /// Another intent of the same command: with another body, or where `number` is odd and the
     /// command has them, with another path or another precondition.
-    pub fn changed(&self, number: usize) -> Ask {
+    pub fn changed(&self, number: usize) -> Intent {
         let mut other = self.clone();
         match self.kind {
             // A body that is not valid stays so; a name that no client may choose is only wrong
@@ -158,13 +158,13 @@ impl Ask {
     }
 }
 
-/// An ask of one client under one key.
+/// An intent of one client under one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
-    /// The client, as an index of [`super::play::CLIENTS`].
+pub struct KeyedIntent {
+    /// The client, as an index of [`super::runner::CLIENTS`].
     pub client: usize,
     /// The idempotency key.
     pub key: String,
     /// What it asks for.
-    pub ask: Ask,
+    pub intent: Intent,
 }

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::ask::{Ask, Kind};
 use super::body::{Fault, SKUS};
 use super::contract::{Model, TENANT_OF};
-use super::step::{Content, Expires, OrderName, Precondition, Wish};
+use super::requests::{Intent, Kind};
+use super::step::{Content, Draft, Expires, OrderName, Precondition};
 
 /// The ids that clients choose. One has a character that only some systems expect in an id.
 const CHOSEN: [&str; 2] = ["web-1", "Web_1.b"];
@@ -34,16 +34,16 @@ pub fn reservation_id(model: &Model, client: usize, nth: usize) -> String {
     found.map_or_else(|| "rsv_nobody".to_owned(), |reservation| reservation.id.clone())
 }
 
-/// The request that this client sends for its wish now.
-pub fn ask(model: &Model, client: usize, wish: &Wish) -> Ask {
-    match wish {
-        Wish::Create(order) => plain(Kind::Create, String::new(), order.value(), order.fault.is_some()),
-        Wish::Put { order, precondition, content } => put(model, client, *order, *precondition, content),
-        Wish::Cancel { order, reason } => {
+/// The request that this client sends for a draft now.
+pub fn intent(model: &Model, client: usize, draft: &Draft) -> Intent {
+    match draft {
+        Draft::Create(order) => plain(Kind::Create, String::new(), order.value(), order.fault.is_some()),
+        Draft::Put { order, precondition, content } => put(model, client, *order, *precondition, content),
+        Draft::Cancel { order, reason } => {
             let body = if *reason { json!({"reason": "Ľutujem"}) } else { json!({}) };
             plain(Kind::Cancel, order_id(model, client, *order), body, false)
         }
-        Wish::Pay { order, amount, currency, reference } => {
+        Draft::Pay { order, amount, currency, reference } => {
             let mut body = json!({"orderId": order_id(model, client, *order), "amount": amount, "currency": currency,
                 "method": "card"});
             if let Some(number) = reference {
@@ -51,10 +51,10 @@ pub fn ask(model: &Model, client: usize, wish: &Wish) -> Ask {
             }
             plain(Kind::Pay, String::new(), body, ["0", "1.005"].contains(amount))
         }
-        Wish::Stock { sku, on_hand } => {
+        Draft::Stock { sku, on_hand } => {
             plain(Kind::Stock, SKUS[*sku].to_owned(), json!({ "onHand": on_hand }), on_hand.starts_with('-'))
         }
-        Wish::Reserve { lines, order, expires } => {
+        Draft::Reserve { lines, order, expires } => {
             let items: Vec<Value> = lines.iter().map(|(sku, qty)| json!({"sku": SKUS[*sku], "qty": qty})).collect();
             let mut body = json!({ "items": items });
             if let Some(order) = order {
@@ -68,10 +68,10 @@ pub fn ask(model: &Model, client: usize, wish: &Wish) -> Ask {
             let invalid = lines.iter().any(|(_, qty)| *qty == "0") || matches!(expires, Some(Expires::Past));
             plain(Kind::Reserve, String::new(), body, invalid)
         }
-        Wish::Release { reservation } => {
+        Draft::Release { reservation } => {
             plain(Kind::Release, reservation_id(model, client, *reservation), json!({}), false)
         }
-        Wish::Send { order, template, locale } => {
+        Draft::Send { order, template, locale } => {
             let mut body = json!({"orderId": order_id(model, client, *order), "template": template});
             if let Some(locale) = locale {
                 body["locale"] = (*locale).into();
@@ -81,11 +81,11 @@ pub fn ask(model: &Model, client: usize, wish: &Wish) -> Ask {
     }
 }
 
-fn plain(kind: Kind, target: String, body: Value, invalid: bool) -> Ask {
-    Ask { kind, target, if_match: None, if_none_match: None, body, invalid }
+fn plain(kind: Kind, target: String, body: Value, invalid: bool) -> Intent {
+    Intent { kind, target, if_match: None, if_none_match: None, body, invalid }
 }
 
-fn put(model: &Model, client: usize, name: OrderName, precondition: Precondition, content: &Content) -> Ask {
+fn put(model: &Model, client: usize, name: OrderName, precondition: Precondition, content: &Content) -> Intent {
     let id = order_id(model, client, name);
     let stands = model.tenant(client).order(&id);
     let smallest = || json!({"customerId": "cus_1", "currency": "EUR", "items": [{"sku": "A", "qty": "1"}]});
@@ -107,5 +107,5 @@ fn put(model: &Model, client: usize, name: OrderName, precondition: Precondition
         Precondition::None => (None, None),
     };
     let chosen_badly = matches!(precondition, Precondition::Absent) && id.starts_with("ord_");
-    Ask { if_match, if_none_match, ..plain(Kind::Put, id, body, fault.is_some() || chosen_badly) }
+    Intent { if_match, if_none_match, ..plain(Kind::Put, id, body, fault.is_some() || chosen_badly) }
 }
