@@ -152,8 +152,7 @@ pub async fn list_operations(reader: Reader) -> Result<HttpResponse, ApiError> {
     let sees_all = caller.has_scope(READ_ALL_SCOPE) && operation_id.is_none();
     let client_id = (!sees_all).then(|| caller.client_id.clone());
     let page = reader.query(move |db, tenant_id| {
-        let page =
-            db.snapshot(|db| read_page(db, tenant_id, (client_id.as_deref(), operation_id.as_deref()), &query))?;
+        let page = db.snapshot(|db| read_page(db, tenant_id, client_id.as_deref(), operation_id.as_deref(), &query))?;
         Ok(to_json(&page))
     });
     Ok(json_response(page.await?))
@@ -409,7 +408,8 @@ fn find(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<(Row,
 fn read_page(
     db: &mut Db,
     tenant_id: &str,
-    (client_id, operation_id): (Option<&str>, Option<&str>),
+    client_id: Option<&str>,
+    operation_id: Option<&str>,
     query: &Query,
 ) -> Result<Page, DbError> {
     let is_unresolved = query.text("status") == Some(Status::Unresolved.as_str());

@@ -29,7 +29,9 @@ pub(super) type Task = (&'static str, LocalBoxFuture<'static, ()>);
 pub(super) async fn run(
     until: impl Future<Output = io::Result<()>>,
     metrics: Option<Server>,
-    (relay, drain, limit): (Option<Arc<Relay>>, Duration, Duration),
+    relay: Option<Arc<Relay>>,
+    drain: Duration,
+    limit: Duration,
     loops: Vec<Task>,
 ) -> io::Result<()> {
     let mut tasks = JoinSet::new();
@@ -90,7 +92,7 @@ mod tests {
         let _stopping = server.handle().stop(false);
         let cleaner: Task = ("the cleaner", async { panic!("a bug in the cleaner") }.boxed_local());
         for (server, loops, expected) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {
-            let running = run(std::future::pending(), server, (None, Duration::ZERO, Duration::ZERO), loops);
+            let running = run(std::future::pending(), server, None, Duration::ZERO, Duration::ZERO, loops);
             let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it stops");
             let message = ended.unwrap_err().to_string();
             assert!(message.contains(expected), "{message}");

@@ -136,7 +136,6 @@ impl App {
         }
         let tasks = self.background_tasks();
         let drain = self.state.config.drain;
-        let relay = (self.relay, drain.min(RELAY_DRAIN), drain);
         let (requests_end, requests_ended) = oneshot::channel::<()>();
         let server = self.server.handle();
         let requests = self.server.inspect(|_| drop(requests_end));
@@ -153,8 +152,9 @@ impl App {
                 _ = requests_ended => Ok(()),
             }
         };
+        let work = background::run(stop, self.metrics_server, self.relay, drain.min(RELAY_DRAIN), drain, tasks);
         let result = tokio::select! {
-            result = try_join(background::run(stop, self.metrics_server, relay, tasks), requests) => result.map(drop),
+            result = try_join(work, requests) => result.map(drop),
             error = self.state.pools.watch() => Err(error),
         };
         // A frozen database must not delay the exit.

@@ -58,7 +58,7 @@ impl StandaloneRelay {
 
     /// Runs until SIGTERM or SIGINT, then drains the attempts in flight.
     pub async fn run(self) -> io::Result<()> {
-        let relay = (Some(self.relay), self.config.drain, self.config.drain);
+        let drain = self.config.drain;
         let tasks: Vec<Task> = vec![
             ("the inbox", Box::pin(self.inbox.run())),
             ("ERP sync", Box::pin(ErpPoller::new(&self.config, &self.pools).run())),
@@ -70,7 +70,7 @@ impl StandaloneRelay {
         let reschedule_polls = async || Missed::default().write_all(&self.pools.writes).await;
         let (stops, stopped) = oneshot::channel::<()>();
         let stop = background::stop_signal().inspect(|_| drop(stops));
-        let work = background::run(stop, self.metrics_server, relay, tasks);
+        let work = background::run(stop, self.metrics_server, Some(self.relay), drain, drain, tasks);
         let result = tokio::select! {
             (result, ()) = join(work, stopped.then(|_| reschedule_polls())) => result,
             error = self.pools.watch() => Err(error),

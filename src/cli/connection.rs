@@ -78,7 +78,7 @@ pub(super) fn reject_unsupported(kind: &str, mut options: Vec<String>) -> Result
 }
 
 /// Contacts the remote system of a connection and reports any problem.
-pub(super) fn check(config: &Config, db: &mut Db, (tenant, destination): (&str, Destination)) -> Result<(), CliError> {
+pub(super) fn check(config: &Config, db: &mut Db, tenant: &str, destination: Destination) -> Result<(), CliError> {
     let found = connection::find(db, tenant, destination)?.ok_or_else(|| match destination {
         Destination::Erp | Destination::Refunds => {
             format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection")

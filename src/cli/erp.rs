@@ -47,7 +47,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
             connection::set(config, &mut db, &erp.connection(&tenant)?)?;
             ErpPoller::renew_key(&mut db, &tenant)?;
         }
-        Command::Check { tenant } => connection::check(config, &mut db, (&tenant, Destination::Erp))?,
+        Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Erp)?,
         Command::Reconcile(_) => unreachable!("handled above"),
     }
     Ok(ExitCode::SUCCESS)

@@ -47,7 +47,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     let mut db = open_existing(config)?;
     match command {
         Command::Set(set) => connect(config, &mut db, set),
-        Command::Check { tenant } => connection::check(config, &mut db, (&tenant, Destination::Mail)),
+        Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Mail),
     }
 }
 

@@ -108,7 +108,7 @@ fn add(config: &Config, db: &mut Db, name: &RecipientName, desk_url: Option<Stri
     let sent = actix_web::rt::System::new().block_on(notifier.send(&recipient, mail.as_ref(), &trial, now));
     sent.map_err(|failure| format!("the test notification failed: {}", printable(&failure.to_string())))?;
 
-    recipients::add(db, tenant, (channel, address), recipient.desk_url.as_deref())?;
+    recipients::add(db, tenant, channel, address, recipient.desk_url.as_deref())?;
     hint("Added, and a test notification was sent.");
     if channel == Channel::Webhook {
         hint(format!("Restart the service if it was already running when {address} was set."));

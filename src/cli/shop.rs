@@ -111,7 +111,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             let outbound =
                 order_service::store::connection::find(&mut db, &shop_name.tenant, destination(&shop_name)?)?;
             if let Some(outbound) = outbound.filter(|outbound| outbound.kind != NO_ERP) {
-                connection::check(config, &mut db, (&shop_name.tenant, outbound.destination))?;
+                connection::check(config, &mut db, &shop_name.tenant, outbound.destination)?;
                 // A custom shop only receives notifications; it sends its orders through the API.
                 if shop::find(&mut db, &shop_name.tenant, &shop_name.channel)?.is_none() {
                     return Ok(());
@@ -129,11 +129,11 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::Pause(shop_name) => {
             let known = find(&mut db, &shop_name)?;
             let now = db.now()?;
-            shop::set_paused(&mut db, (&known.tenant_id, &known.channel), known.paused_at.or(Some(now)))?;
+            shop::set_paused(&mut db, &known.tenant_id, &known.channel, known.paused_at.or(Some(now)))?;
         }
         Command::Resume(shop_name) => {
             let known = find(&mut db, &shop_name)?;
-            shop::set_paused(&mut db, (&known.tenant_id, &known.channel), None)?;
+            shop::set_paused(&mut db, &known.tenant_id, &known.channel, None)?;
         }
     }
     Ok(())
@@ -190,7 +190,7 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     let known = if let Some(known) = known {
         known
     } else {
-        let new = shop::new(db, (tenant, channel), connector.kind(), &args.secret_env)?;
+        let new = shop::new(db, tenant, channel, connector.kind(), &args.secret_env)?;
         Shop { seen_until: since.map_or(new.seen_until, |since| since.and_time(NaiveTime::MIN)), ..new }
     };
     let seen_until = args.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));

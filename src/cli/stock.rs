@@ -36,8 +36,8 @@ pub(crate) struct SyncName {
 }
 
 impl SyncName {
-    fn key(&self) -> (&str, &str) {
-        (&self.tenant, self.channel.as_deref().unwrap_or_default())
+    fn channel(&self) -> &str {
+        self.channel.as_deref().unwrap_or_default()
     }
 }
 
@@ -59,11 +59,11 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         }
         Command::Enable(Settings { name, buffer }) => {
             find_shop(&mut db, &name)?;
-            stock_syncs::enable(&mut db, name.key(), buffer)?;
+            stock_syncs::enable(&mut db, &name.tenant, name.channel(), buffer)?;
             hint("Enabled. The running service does the rounds; 'stock status' shows the result.");
         }
         Command::Disable(name) => {
-            if !stock_sync::disable(&mut db, name.key())? {
+            if !stock_sync::disable(&mut db, &name.tenant, name.channel())? {
                 return Err("this sync is not enabled; 'stock status' lists those that are".into());
             }
         }
@@ -98,7 +98,7 @@ fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<Plan, CliError> 
     let syncer = StockSyncer::new(config, &Pools::single(&config.database, config.pool_timeout)?);
     let of_shop = |count: usize| hint(format!("Read {count} products from the shop"));
     let of_erp = |count: usize| hint(format!("Read {count} products from the ERP"));
-    let plan = actix_web::rt::System::new().block_on(syncer.preview(shop, buffer, (&of_shop, &of_erp)));
+    let plan = actix_web::rt::System::new().block_on(syncer.preview(shop, buffer, &of_shop, &of_erp));
     Ok(plan.map_err(|error| printable(&error.to_string()))?)
 }
 

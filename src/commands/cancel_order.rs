@@ -80,7 +80,8 @@ impl Command for CancelOrder {
             // A payment queued ahead of the cancellation may be in a long backoff.
             outbox::make_next_due(
                 tx.db,
-                (&tx.request.tenant_id, connection::Destination::Erp),
+                &tx.request.tenant_id,
+                connection::Destination::Erp,
                 &[&order.order_id],
                 tx.now,
             )?;
@@ -93,7 +94,7 @@ impl Command for CancelOrder {
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         let has_message = is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);
         if !is_shop {
-            audit(tx, "cancel", (&order.order_id, None), self.reason.as_deref())?;
+            audit(tx, "cancel", &order.order_id, None, self.reason.as_deref())?;
         }
         Ok(order_output(order.order_id, state, has_message))
     }
@@ -118,8 +119,10 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
     operation_ids.extend(export);
     operation::update(
         tx.db,
-        (tenant_id, &operation_ids),
-        (operation::Status::Failed, Some(Code::OrderWithdrawn)),
+        tenant_id,
+        &operation_ids,
+        operation::Status::Failed,
+        Some(Code::OrderWithdrawn),
         retention,
         tx.now,
     )?;

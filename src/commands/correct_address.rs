@@ -90,7 +90,7 @@ impl Command for CorrectAddress {
         } else {
             PutOrder { order_id, precondition, order }.execute(tx)?
         };
-        audit(tx, "correct address", (&row.order_id, None), reason.as_deref())?;
+        audit(tx, "correct address", &row.order_id, None, reason.as_deref())?;
         Ok(output)
     }
 }

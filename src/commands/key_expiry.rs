@@ -21,7 +21,9 @@ use crate::outbox;
 /// deleted.
 pub fn delete_expired(
     db: &mut Db,
-    (tenant_id, client_id, command): (&str, &str, &str),
+    tenant_id: &str,
+    client_id: &str,
+    command: &str,
     keys: &[&str],
     now: db::Timestamp,
 ) -> Result<usize, DbError> {
@@ -53,10 +55,16 @@ pub fn delete_expired(
 /// Deletes the request's expired key, so that the request can claim it. If the retention job holds
 /// the row, this waits as it would for a concurrent request.
 pub fn delete_expired_key(db: &mut Db, request: &RequestContext) -> Result<(), DbError> {
-    let scope = (request.tenant_id.as_str(), request.client_id.as_str(), request.command);
     let deleted = db.transaction(request.remaining_wait(), |db| {
         let now = db.now()?;
-        delete_expired(db, scope, &[request.key.as_str()], now)
+        delete_expired(
+            db,
+            request.tenant_id.as_str(),
+            request.client_id.as_str(),
+            request.command,
+            &[request.key.as_str()],
+            now,
+        )
     });
     deleted.map(|_| ()).map_err(|error| claim::lock_timeout_as_held(request, error))
 }

@@ -111,7 +111,8 @@ fn order_output(order_id: String, state: Status, has_message: bool) -> CommandOu
 fn audit(
     tx: &mut Tx<'_>,
     decision: &'static str,
-    (target, value): (&str, Option<&str>),
+    target: &str,
+    value: Option<&str>,
     reason: Option<&str>,
 ) -> Result<(), CommandError> {
     // Not the operation id, which a key gets again when it is reused after its retention.

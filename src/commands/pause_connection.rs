@@ -49,9 +49,9 @@ impl Command for PauseConnection {
         let paused_at = paused.then_some(tx.now);
         tx.extend_lock_timeout()?;
         let exists = match ConnectionId::from_text(&id) {
-            Some(ConnectionId::Outgoing(to)) => connection::set_paused(tx.db, (tenant_id, to), paused_at, tx.now)?,
-            Some(ConnectionId::Import(channel)) => shop::set_paused(tx.db, (tenant_id, &channel), paused_at)?,
-            Some(ConnectionId::Stock(channel)) => stock_syncs::set_paused(tx.db, (tenant_id, &channel), paused_at)?,
+            Some(ConnectionId::Outgoing(to)) => connection::set_paused(tx.db, tenant_id, to, paused_at, tx.now)?,
+            Some(ConnectionId::Import(channel)) => shop::set_paused(tx.db, tenant_id, &channel, paused_at)?,
+            Some(ConnectionId::Stock(channel)) => stock_syncs::set_paused(tx.db, tenant_id, &channel, paused_at)?,
             None => false,
         };
         if !exists {
@@ -59,7 +59,7 @@ impl Command for PauseConnection {
             return Err(Problem::invalid(vec![unknown]).into());
         }
         let (decision, state) = if paused { ("pause", "paused") } else { ("resume", "resumed") };
-        audit(tx, decision, (&id, None), reason.as_deref())?;
+        audit(tx, decision, &id, None, reason.as_deref())?;
         Ok(CommandOutput {
             status: 200,
             state,

@@ -116,8 +116,10 @@ impl PutOrder {
         let Some(operation_id) = withdrawn else { return Ok(false) };
         operation::update(
             tx.db,
-            (tenant_id, &[operation_id]),
-            (operation::Status::Failed, Some(Code::OrderWithdrawn)),
+            tenant_id,
+            &[operation_id],
+            operation::Status::Failed,
+            Some(Code::OrderWithdrawn),
             tx.request.retention,
             tx.now,
         )?;

@@ -63,7 +63,7 @@ impl Command for PutStock {
         tx.extend_lock_timeout()?;
         let path = stock_path(&self.sku);
         let read_at = self.as_of.map(|as_of| as_of.min(tx.now));
-        let status = match stock::put(tx.db, (&tx.request.tenant_id, &self.sku), self.on_hand, read_at, tx.now)? {
+        let status = match stock::put(tx.db, &tx.request.tenant_id, &self.sku, self.on_hand, read_at, tx.now)? {
             Put::Created => 201,
             Put::Changed => 200,
             Put::BelowReserved(reserved) => {

@@ -144,7 +144,7 @@ impl Target {
             Decision::Abandoned => (Status::Failed, State::Abandoned, None),
         };
         let message_id = self.message.message_id.as_str();
-        move_message(tx.db, (&request.tenant_id, message_id), state, tx.now)?;
+        move_message(tx.db, &request.tenant_id, message_id, state, tx.now)?;
         let transition = Transition {
             tenant_id: &request.tenant_id,
             order: &self.order,
@@ -205,7 +205,8 @@ fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Optio
 /// lookup or to a new address.
 fn move_message(
     db: &mut Db,
-    (tenant_id, message_id): (&str, &str),
+    tenant_id: &str,
+    message_id: &str,
     state: State,
     now: db::Timestamp,
 ) -> Result<(), DbError> {

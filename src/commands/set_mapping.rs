@@ -73,7 +73,7 @@ impl Command for SetMapping {
 
         let (decision, state) = if self.target.is_some() { ("map", "mapped") } else { ("unmap", "removed") };
         let source = self.source.to_string();
-        audit(tx, decision, (&source, self.target.as_deref()), self.reason.as_deref())?;
+        audit(tx, decision, &source, self.target.as_deref(), self.reason.as_deref())?;
         Ok(CommandOutput {
             status: 200,
             state,

@@ -47,7 +47,7 @@ const NOTICES: &[(&str, &str)] = &[
 
 impl Layout {
     /// The layout of the page at the URL `here`, with the query parameters `q` and `done`.
-    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Timestamp, issue_count: i64) -> Layout {
+    pub fn new(who: &Principal, here: &str, q: &str, done: &str, now: db::Timestamp, issue_count: i64) -> Layout {
         Layout {
             assets_version: super::assets::VERSION.as_str(),
             who: who.client_id.clone(),

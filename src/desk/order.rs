@@ -104,14 +104,15 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let order_id = context.parameter().to_owned();
     let gateways = context.gateways();
     let page = context.build_page(move |db, tenant_id, layout| {
-        Ok(read(db, (tenant_id, &order_id), layout, &gateways)?.as_ref().map(render))
+        Ok(read(db, tenant_id, &order_id, layout, &gateways)?.as_ref().map(render))
     });
     page.await?.map(ok).ok_or_else(order::not_found)
 }
 
 fn read(
     db: &mut Db,
-    (tenant_id, order_id): (&str, &str),
+    tenant_id: &str,
+    order_id: &str,
     layout: Layout,
     gateways: &Gateways,
 ) -> Result<Option<Page>, DbError> {
@@ -124,6 +125,7 @@ fn read(
     let dead_letters = dead_letter_view::read(db, tenant_id, found, gateways)?;
     let from_shop = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
 
+    let (paid, refunded) = row.paid_and_refunded()?;
     let may_be_in_erp = dead_letters.iter().any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
     let is_active = matches!(row.status, Status::Accepted | Status::Confirmed) || row.has_open_rejection();
     let may_change = layout.may_write && is_active && row.fulfilment == Fulfilment::Open;
@@ -139,7 +141,7 @@ fn read(
         shop_issues: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
         may_cancel: may_change,
         may_correct: may_change && takes_address && row.erased_at.is_none(),
-        totals: totals::of(&order, row.paid_and_refunded()?, is_active),
+        totals: totals::of(&order, paid, refunded, is_active),
         transactions: events.iter().filter_map(Transaction::of).collect(),
         lines: timeline::lines(events),
         ledger: Ledger::load(db, tenant_id, order_id)?,

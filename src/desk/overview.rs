@@ -176,7 +176,7 @@ fn channels(db: &mut Db, tenant_id: &str, counts: Counts, now: db::Timestamp) ->
         let last = channels::last_order(db, tenant_id, &name)?;
         let Some(last) = last.filter(|last| now - *last < TimeDelta::days(8)) else { continue };
         let week = TimeDelta::days(7);
-        let is_silent = queries::sold(db, (tenant_id, &name), (last - week, now - week), MISSED)?;
+        let is_silent = queries::sold(db, tenant_id, &name, last - week, now - week, MISSED)?;
         channels.push(Channel {
             series: Series::new(&counts, most),
             last: Some(DisplayTime(last)),

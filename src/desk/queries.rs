@@ -263,8 +263,10 @@ pub fn hours(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<H
 /// Whether a channel had at least `least` orders in a period.
 pub fn sold(
     db: &mut Db,
-    (tenant_id, channel): (&str, &str),
-    (from, to): (db::Timestamp, db::Timestamp),
+    tenant_id: &str,
+    channel: &str,
+    from: db::Timestamp,
+    to: db::Timestamp,
     least: i64,
 ) -> Result<bool, DbError> {
     let found: Option<String> = on_db!(db, conn => orders::table

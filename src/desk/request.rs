@@ -88,7 +88,7 @@ impl DeskContext {
         let who = self.who.clone();
         let [here, q, done] = [here, self.field("q"), self.field("done")].map(str::to_owned);
         let read = move |db: &mut Db, of: &str| {
-            let layout = Layout::new(&who, &here, [&q, &done], db.now()?, issues::tally(db, of, MAX_COUNT)?.count);
+            let layout = Layout::new(&who, &here, &q, &done, db.now()?, issues::tally(db, of, MAX_COUNT)?.count);
             query(db, of, layout)
         };
         self.read(read).await

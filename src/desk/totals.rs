@@ -18,7 +18,7 @@ pub struct Row {
 
 /// The rows from the subtotal to the outstanding amount, without those that are unknown.
 /// `is_due` is `false` for an order that nobody has to pay any more.
-pub fn of(order: &Order, (paid, refunded): (Decimal, Decimal), is_due: bool) -> Vec<Row> {
+pub fn of(order: &Order, paid: Decimal, refunded: Decimal, is_due: bool) -> Vec<Row> {
     let taxes: Vec<_> = order.items.iter().flat_map(|line| &line.taxes).map(|tax| tax.amount).collect();
     let of_lines = if taxes.is_empty() { None } else { sum(taxes) };
     let tax = order.totals.as_ref().and_then(|totals| totals.tax).or(of_lines);
@@ -66,7 +66,7 @@ mod tests {
             "customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": [line], "totals": totals
         });
         let order = Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
-        let rows = super::of(&order, (paid.into(), 0.into()), true);
+        let rows = super::of(&order, paid.into(), 0.into(), true);
         rows.iter().map(|row| format!("{} {}", row.label, row.amount.normalize())).collect::<Vec<_>>().join(", ")
     }
 

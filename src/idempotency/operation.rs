@@ -45,8 +45,10 @@ pub(crate) fn retained() -> _ {
 /// starts the response TTL and the key retention.
 pub fn update(
     db: &mut Db,
-    (tenant_id, operation_ids): (&str, &[String]),
-    (status, error): (Status, Option<Code>),
+    tenant_id: &str,
+    operation_ids: &[String],
+    status: Status,
+    error: Option<Code>,
     retention: Retention,
     now: db::Timestamp,
 ) -> Result<(), DbError> {

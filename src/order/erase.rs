@@ -75,7 +75,7 @@ pub fn erase(db: &mut Db, tenant_id: &str, target: Target<'_>, reason: &str) -> 
             if let Some(key) = OrderKey::of(tenant_id, order) {
                 inbox::erase(db, &key)?;
             }
-            audit(db, (tenant_id, &order.order_id), reason, now)?;
+            audit(db, tenant_id, &order.order_id, reason, now)?;
         }
         Ok(if orders.is_empty() { Err(EraseError::Unknown) } else { Ok(orders.len()) })
     })?
@@ -279,7 +279,7 @@ fn erase_free_text(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(),
 }
 
 /// Writes the audit log entry. Its target is the order, whose operations may have been deleted.
-fn audit(db: &mut Db, (tenant_id, order_id): (&str, &str), reason: &str, now: db::Timestamp) -> Result<(), DbError> {
+fn audit(db: &mut Db, tenant_id: &str, order_id: &str, reason: &str, now: db::Timestamp) -> Result<(), DbError> {
     let id = uuid::Uuid::new_v4().simple().to_string();
     let entry = Entry {
         tenant_id,

@@ -111,14 +111,13 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<V
         if !order_exists {
             return Ok(None);
         }
-        let order = (tenant_id, order_id);
-        let commands = commands(db, order)?;
+        let commands = commands(db, tenant_id, order_id)?;
         let operation_ids: Vec<String> = commands.iter().map(|event| event.operation_id.clone()).collect();
         let decisions = audit_log::about(db, tenant_id, &operation_ids)?;
         let mut covered: HashSet<String> = decisions.iter().map(|(_, decision)| decision.decision_id.clone()).collect();
-        let mut events = payments(db, order)?;
-        events.extend(refunds(db, order)?);
-        events.extend(shipments(db, order)?);
+        let mut events = payments(db, tenant_id, order_id)?;
+        events.extend(refunds(db, tenant_id, order_id)?);
+        events.extend(shipments(db, tenant_id, order_id)?);
         events.extend(mails(db, tenant_id, &operation_ids)?);
         covered.extend(events.iter().map(|event| event.operation_id.clone()));
         events.extend(commands.into_iter().filter(|command| !covered.contains(&command.operation_id)));
@@ -138,7 +137,7 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<V
 /// number.
 const MAX_EVENTS: i64 = 500;
 
-fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+fn commands(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
     let rows: Vec<(db::Timestamp, String, String, String, Status, Option<String>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(order_id))
@@ -162,7 +161,7 @@ fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Even
     Ok(rows.into_iter().rev().map(event).collect())
 }
 
-fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+fn payments(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
     let rows: Vec<PaymentRow> = on_db!(db, conn => payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
@@ -178,7 +177,7 @@ fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Even
     rows.into_iter().rev().map(event).collect()
 }
 
-fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+fn refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
     let rows = refund::of_order(db, tenant_id, order_id)?.into_iter();
     rows.map(|row| {
         let refund = order::read(&row.document)?;
@@ -188,7 +187,7 @@ fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event
     .collect()
 }
 
-fn shipments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+fn shipments(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
     let rows = shipment::of_orders(db, tenant_id, &[order_id])?.into_iter();
     rows.map(|row| {
         let shipment = order::read(&row.document)?;

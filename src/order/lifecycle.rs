@@ -54,8 +54,15 @@ pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), Db
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
         .get_results(conn))?;
-    let succeeded = (operation::Status::Succeeded, None);
-    operation::update(tx.db, (tenant_id, &operation_ids), succeeded, tx.request.retention, tx.now)
+    operation::update(
+        tx.db,
+        tenant_id,
+        &operation_ids,
+        operation::Status::Succeeded,
+        None,
+        tx.request.retention,
+        tx.now,
+    )
 }
 
 /// Whether it is certain that the ERP never got the order. Without its messages, which expire,
@@ -112,7 +119,8 @@ pub(crate) fn fetch_before_export(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(
 /// Raises the issue of an amendment that the ERP rejected, with the old and the new values.
 pub(crate) fn report_rejected_change(
     db: &mut Db,
-    (tenant_id, message_id): (&str, &str),
+    tenant_id: &str,
+    message_id: &str,
     order: &OrderRow,
     reason: &str,
 ) -> Result<(), DbError> {

@@ -28,15 +28,14 @@ pub fn confirm(tx: &mut Tx<'_>, rejected: &OrderRow, erp_reference: Option<&str>
     release_held_back(tx, rejected)?;
     let change = Change { status: Some(Status::Confirmed), erp_reference, ..Change::default() };
     order::change(tx.db, &tx.request.tenant_id, rejected, &change, tx.now)?;
-    let wake = |destination| {
-        ordering::make_next_due(tx.db, (&tx.request.tenant_id, destination), &[&rejected.order_id], tx.now)
-    };
+    let wake =
+        |destination| ordering::make_next_due(tx.db, &tx.request.tenant_id, destination, &[&rejected.order_id], tx.now);
     Destination::Erp.sharing().into_iter().try_for_each(wake)
 }
 
 /// Closes the order, which stays `rejected`.
 pub fn give_up(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
-    outbox::withdraw_refunds(tx.db, (&tx.request.tenant_id, &rejected.order_id), tx.request.retention, tx.now)?;
+    outbox::withdraw_refunds(tx.db, &tx.request.tenant_id, &rejected.order_id, tx.request.retention, tx.now)?;
     let change = Change { given_up_at: Some(Some(tx.now)), ..Change::default() };
     order::change(tx.db, &tx.request.tenant_id, rejected, &change, tx.now)
 }
@@ -46,12 +45,6 @@ pub fn give_up(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
 fn release_held_back(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
     let tenant_id = tx.request.tenant_id.as_str();
     issues::recheck_if(tx.db, tenant_id, rejected, IssueCode::PaymentAwaitingOrder)?;
-    let released = outbox::move_all(tx.db, (tenant_id, &rejected.order_id), State::DeadLetter, State::Waiting)?;
-    operation::update(
-        tx.db,
-        (tenant_id, &released),
-        (operation::Status::Processing, None),
-        tx.request.retention,
-        tx.now,
-    )
+    let released = outbox::move_all(tx.db, tenant_id, &rejected.order_id, State::DeadLetter, State::Waiting)?;
+    operation::update(tx.db, tenant_id, &released, operation::Status::Processing, None, tx.request.retention, tx.now)
 }

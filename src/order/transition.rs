@@ -59,7 +59,7 @@ pub(crate) fn apply(
         let (status, error) = of_operation(transition.kind, transition.state);
         let continues = match transition.kind {
             Kind::Mail => {
-                mail::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?;
+                mail::set_status(context.db, tenant_id, transition.message_id, of_mail(status), now)?;
                 false
             }
             Kind::Erp(message_type) => context.update_order(message_type, transition)?,
@@ -74,7 +74,7 @@ pub(crate) fn apply(
             context.update(&[operation_id], status, error)?;
         }
     }
-    operation::update(db, (tenant_id, &succeeded), (Status::Succeeded, None), retention, now)?;
+    operation::update(db, tenant_id, &succeeded, Status::Succeeded, None, retention, now)?;
     confirm_orders(db, tenant_id, transitions, now)?;
     // Each later message increments the order's version, so a first version has no followers.
     let may_be_followed =
@@ -83,7 +83,7 @@ pub(crate) fn apply(
     let order_ids: Vec<&str> = followed.map(|transition| transition.order.order_id.as_str()).collect();
     for destination in destination.sharing() {
         // A delivered order or payment also unblocks its refunds.
-        ordering::make_next_due(db, (tenant_id, destination), &order_ids, now)?;
+        ordering::make_next_due(db, tenant_id, destination, &order_ids, now)?;
     }
     Ok(())
 }
@@ -209,7 +209,7 @@ impl Context<'_> {
             (OrderReopened | OrderAmended, State::Delivered) => self.change(&Change::default())?,
             (OrderAmended, State::Rejected) => {
                 let reason = failure.map(ToString::to_string).unwrap_or_default();
-                lifecycle::report_rejected_change(self.db, (self.tenant_id, message_id), self.order, &reason)?;
+                lifecycle::report_rejected_change(self.db, self.tenant_id, message_id, self.order, &reason)?;
             }
             _ => {}
         }
@@ -234,7 +234,7 @@ impl Context<'_> {
     }
 
     fn update(&mut self, operation_ids: &[String], status: Status, error: Option<Code>) -> Result<(), DbError> {
-        operation::update(self.db, (self.tenant_id, operation_ids), (status, error), self.retention, self.now)
+        operation::update(self.db, self.tenant_id, operation_ids, status, error, self.retention, self.now)
     }
 
     fn set_order(&mut self, status: order::Status) -> Result<(), DbError> {
@@ -260,11 +260,11 @@ impl Context<'_> {
             }
             return Ok(());
         }
-        let order = (self.tenant_id, self.order.order_id.as_str());
         if given_up_at.is_some() {
-            outbox::withdraw_refunds(self.db, order, self.retention, self.now)?;
+            outbox::withdraw_refunds(self.db, self.tenant_id, self.order.order_id.as_str(), self.retention, self.now)?;
         }
-        let held_back = outbox::move_all(self.db, order, State::Waiting, State::DeadLetter)?;
+        let held_back =
+            outbox::move_all(self.db, self.tenant_id, self.order.order_id.as_str(), State::Waiting, State::DeadLetter)?;
         self.update(&held_back, Status::Unresolved, None)?;
         let change =
             Change { status: Some(order::Status::Rejected), given_up_at: Some(given_up_at), ..Change::default() };

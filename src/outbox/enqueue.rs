@@ -49,13 +49,7 @@ pub fn enqueue_notice(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: N
     if is_wanted {
         let message_type = notice.message_type();
         let to = if message_type.is_refund() { Destination::Refunds } else { Destination::Erp };
-        append(
-            db,
-            cause,
-            (Kind::Erp(message_type), to),
-            (&order.order_id, &order.reference, order.version + 1),
-            &notice.fields(),
-        )?;
+        append(db, cause, Kind::Erp(message_type), to, Subject::next_of(order), &notice.fields())?;
     }
     Ok(is_wanted)
 }
@@ -107,13 +101,7 @@ pub fn has_open_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<b
 
 /// Enqueues a mail to the order's customer behind the earlier ones. Returns the message id.
 pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: Json) -> Result<String, DbError> {
-    append(
-        db,
-        cause,
-        (Kind::Mail, Destination::Mail),
-        (&order.order_id, &order.reference, order.version + 1),
-        &[("mail", mail)],
-    )
+    append(db, cause, Kind::Mail, Destination::Mail, Subject::next_of(order), &[("mail", mail)])
 }
 
 /// Enqueues a notification to the shop that sold the order.
@@ -130,7 +118,7 @@ pub fn enqueue_shop_notification(
         ShopMessage::Cancelled { .. } => Kind::CancelledAtErp,
     };
     let content = message.fields(order.external_order_id.as_deref());
-    append(db, cause, (kind, shop), (&order.order_id, &order.reference, order.version + 1), &content)?;
+    append(db, cause, kind, shop, Subject::next_of(order), &content)?;
     Ok(())
 }
 
@@ -150,8 +138,9 @@ pub fn enqueue_order(
     append(
         db,
         cause,
-        (Kind::Erp(message_type), Destination::Erp),
-        (order_id, &reference, FIRST_VERSION),
+        Kind::Erp(message_type),
+        Destination::Erp,
+        Subject { order_id, reference: &reference, position: FIRST_VERSION },
         &connectors::message::export(order),
     )?;
     Ok(true)
@@ -176,15 +165,33 @@ struct NewMessage {
     traceparent: String,
 }
 
+/// The order that a new message is about.
+#[derive(Clone, Copy)]
+struct Subject<'a> {
+    order_id: &'a str,
+    reference: &'a str,
+    /// Orders the messages of one order and destination.
+    position: i64,
+}
+
+impl Subject<'_> {
+    /// For a message that follows the order's earlier ones.
+    fn next_of(order: &OrderRow) -> Subject<'_> {
+        Subject { order_id: &order.order_id, reference: &order.reference, position: order.version + 1 }
+    }
+}
+
 /// Inserts a message that is due at once, and returns its id. The payload is rendered here, so
-/// every attempt sends the same bytes. `position` orders the messages of one order and destination.
+/// every attempt sends the same bytes.
 fn append(
     db: &mut Db,
     cause: Cause<'_>,
-    (kind, destination): (Kind, Destination),
-    (order_id, reference, position): (&str, &str, i64),
+    kind: Kind,
+    destination: Destination,
+    subject: Subject<'_>,
     content: &[(&str, Json)],
 ) -> Result<String, DbError> {
+    let Subject { order_id, reference, position } = subject;
     let message_id = new_message_id();
     let row = NewMessage {
         tenant_id: cause.tenant_id.to_owned(),
@@ -268,7 +275,8 @@ pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec
 /// The order's row must be locked.
 pub fn withdraw_refunds(
     db: &mut Db,
-    (tenant_id, order_id): (&str, &str),
+    tenant_id: &str,
+    order_id: &str,
     retention: Retention,
     now: db::Timestamp,
 ) -> Result<(), DbError> {
@@ -280,18 +288,13 @@ pub fn withdraw_refunds(
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
         .get_results(conn))?;
-    operation::update(db, (tenant_id, &operation_ids), (operation::Status::Succeeded, None), retention, now)
+    operation::update(db, tenant_id, &operation_ids, operation::Status::Succeeded, None, retention, now)
 }
 
 /// Moves an order's ERP messages from one state to another, and returns their operation ids. They
 /// are held back when the ERP rejects the order, and released by its next export. The order's row
 /// must be locked.
-pub fn move_all(
-    db: &mut Db,
-    (tenant_id, order_id): (&str, &str),
-    from: State,
-    to: State,
-) -> Result<Vec<String>, DbError> {
+pub fn move_all(db: &mut Db, tenant_id: &str, order_id: &str, from: State, to: State) -> Result<Vec<String>, DbError> {
     let operation_ids = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))

@@ -46,10 +46,11 @@ impl OpenMessage {
 /// The ids of the messages of these orders that may be sent to this destination now.
 pub(crate) fn next(
     db: &mut Db,
-    (tenant_id, destination): (&str, Destination),
+    tenant_id: &str,
+    destination: Destination,
     order_ids: &[&str],
 ) -> Result<Vec<String>, DbError> {
-    let mut open = open_messages(db, (tenant_id, destination), order_ids)?;
+    let mut open = open_messages(db, tenant_id, destination, order_ids)?;
     if destination == Destination::Refunds && !open.is_empty() {
         let active = active_orders(db, tenant_id, order_ids)?;
         let busy = busy_orders(db, tenant_id, order_ids)?;
@@ -71,7 +72,8 @@ fn cancel_may_overtake_payment(db: &mut Db, tenant_id: &str) -> Result<bool, DbE
 /// The open messages of these orders, sorted by order and position.
 fn open_messages(
     db: &mut Db,
-    (tenant_id, destination): (&str, Destination),
+    tenant_id: &str,
+    destination: Destination,
     order_ids: &[&str],
 ) -> Result<Vec<OpenMessage>, DbError> {
     let open = State::open();
@@ -93,7 +95,7 @@ fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
 /// The orders whose export or payment is still open. An ERP may reject a refund of money that it
 /// has not received. A payment that needs an operator does not block a refund.
 fn busy_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
-    let open = open_messages(db, (tenant_id, Destination::Erp), order_ids)?;
+    let open = open_messages(db, tenant_id, Destination::Erp, order_ids)?;
     let first = by_order(&open).filter_map(<[OpenMessage]>::first);
     Ok(first.filter(|first| !is_parked_payment(first)).map(|first| first.order_id.clone()).collect())
 }
@@ -132,14 +134,15 @@ pub(crate) fn postpone(
 /// may cut a backoff short, which is harmless. The orders' rows must be locked.
 pub fn make_next_due(
     db: &mut Db,
-    (tenant_id, destination): (&str, Destination),
+    tenant_id: &str,
+    destination: Destination,
     order_ids: &[&str],
     now: db::Timestamp,
 ) -> Result<(), DbError> {
     if order_ids.is_empty() {
         return Ok(());
     }
-    let next = next(db, (tenant_id, destination), order_ids)?;
+    let next = next(db, tenant_id, destination, order_ids)?;
     if next.is_empty() {
         return Ok(());
     }

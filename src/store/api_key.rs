@@ -48,9 +48,20 @@ pub struct Principal {
     scopes: Vec<String>,
 }
 
+/// The columns of `api_keys` that make a [`Principal`].
+#[derive(Queryable, Selectable)]
+#[diesel(table_name = api_keys)]
+struct KeyRow {
+    key_hash: String,
+    tenant_id: String,
+    client_id: String,
+    scopes: String,
+}
+
 impl Principal {
     /// Builds a principal from a row of `api_keys`.
-    fn from_row((key_hash, tenant_id, client_id, scopes): (String, String, String, String)) -> Principal {
+    fn from_row(row: KeyRow) -> Principal {
+        let KeyRow { key_hash, tenant_id, client_id, scopes } = row;
         Principal { tenant_id, client_id, key_hash, scopes: scopes.split(',').map(str::to_owned).collect() }
     }
 
@@ -129,7 +140,7 @@ pub fn issue_for(
     let key = format!("{PREFIX}{}", secret()?);
     let key_hash = hash(&key);
     let ends_at = lifetime.map(|lifetime| Ok::<_, DbError>(db.now()? + lifetime)).transpose()?;
-    store(db, &key_hash, (tenant_id, client_id), scopes, ends_at)?;
+    store(db, &key_hash, tenant_id, client_id, scopes, ends_at)?;
     Ok(key)
 }
 
@@ -137,7 +148,8 @@ pub fn issue_for(
 fn store(
     db: &mut Db,
     key_hash: &str,
-    (tenant_id, client_id): (&str, &str),
+    tenant_id: &str,
+    client_id: &str,
     scopes: &[&str],
     ends_at: Option<db::Timestamp>,
 ) -> Result<(), DbError> {
@@ -223,7 +235,7 @@ pub fn find_valid(db: &mut Db, key_hash: &str) -> Result<Option<Principal>, DbEr
     let found = on_db!(db, conn => api_keys::table
         .find(key_hash)
         .filter(valid())
-        .select((api_keys::key_hash, api_keys::tenant_id, api_keys::client_id, api_keys::scopes))
+        .select(KeyRow::as_select())
         .first(conn)
         .optional())?;
     Ok(found.map(Principal::from_row))

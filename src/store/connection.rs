@@ -238,7 +238,8 @@ fn database(options: &str) -> Option<String> {
 /// Pauses a connection since a time, or resumes it. Returns `false` if there is none.
 pub fn set_paused(
     db: &mut Db,
-    (tenant_id, destination): (&str, Destination),
+    tenant_id: &str,
+    destination: Destination,
     paused_at: Option<db::Timestamp>,
     now: db::Timestamp,
 ) -> Result<bool, DbError> {

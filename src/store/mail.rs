@@ -60,7 +60,8 @@ pub fn insert(db: &mut Db, message: &Message) -> Result<(), DbError> {
 /// Updates a message's status.
 pub fn set_status(
     db: &mut Db,
-    (tenant_id, message_id): (&str, &str),
+    tenant_id: &str,
+    message_id: &str,
     status: Status,
     now: db::Timestamp,
 ) -> Result<(), DbError> {

@@ -106,8 +106,8 @@ pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
         updated_at: new.now,
     };
     db.insert(orders::table, row)?;
-    insert_lines(db, (new.tenant_id, new.order_id), lines)?;
-    names::insert(db, (new.tenant_id, new.order_id), order)
+    insert_lines(db, new.tenant_id, new.order_id, lines)?;
+    names::insert(db, new.tenant_id, new.order_id, order)
 }
 
 /// The order's permanent reference in the ERP. Its format must never change.
@@ -180,7 +180,7 @@ fn stored_lines(order: &Order, content: &Json) -> Vec<StoredLine> {
 /// statement once per number of lines, so longer orders use a separate insert.
 const FEW_LINES: usize = 8;
 
-fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<StoredLine>) -> Result<(), DbError> {
+fn insert_lines(db: &mut Db, tenant_id: &str, order_id: &str, lines: Vec<StoredLine>) -> Result<(), DbError> {
     let row =
         |line| (order_lines::tenant_id.eq(tenant_id.to_owned()), order_lines::order_id.eq(order_id.to_owned()), line);
     if lines.len() <= FEW_LINES {
@@ -194,7 +194,7 @@ fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<Sto
 /// The rejection, with a link, if this shop order already exists.
 pub fn duplicate(db: &mut Db, tenant_id: &str, order: &Order) -> Result<Option<Problem>, DbError> {
     let Some(external) = &order.external_order_id else { return Ok(None) };
-    let existing = by_shop_id(db, tenant_id, (order.channel_or_empty(), external))?;
+    let existing = by_shop_id(db, tenant_id, order.channel_or_empty(), external)?;
     let detail = "An order with this channel and externalOrderId exists; it came with another idempotency key.";
     Ok(existing.map(|existing| Problem::about_order(Code::DuplicateOrder, detail, &existing.order_id)))
 }
@@ -270,18 +270,14 @@ pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Opt
             let row = orders::table.find((tenant_id, order_id));
             on_db!(db, conn => row.select(OrderRow::as_select()).first(conn)).optional()?
         }
-        Identity::ShopOrder { channel, external } => by_shop_id(db, tenant_id, (channel, &external))?,
+        Identity::ShopOrder { channel, external } => by_shop_id(db, tenant_id, channel, &external)?,
     };
     Ok(found.filter(|row| row.reference == reference))
 }
 
 /// Finds an order by channel and shop id. It is planned on every call, because a generic plan may
 /// scan a whole channel.
-pub fn by_shop_id(
-    db: &mut Db,
-    tenant_id: &str,
-    (channel, external): (&str, &str),
-) -> Result<Option<OrderRow>, DbError> {
+pub fn by_shop_id(db: &mut Db, tenant_id: &str, channel: &str, external: &str) -> Result<Option<OrderRow>, DbError> {
     let found = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq(channel))
@@ -387,8 +383,8 @@ pub fn replace_content(db: &mut Db, tenant_id: &str, old: &OrderRow, new: &Order
         .filter(order_lines::tenant_id.eq(tenant_id))
         .filter(order_lines::order_id.eq(&old.order_id)))
         .execute(conn))?;
-    insert_lines(db, (tenant_id, &old.order_id), stored_lines(new, &new.to_json()))?;
-    names::replace(db, (tenant_id, &old.order_id), &previous, new)
+    insert_lines(db, tenant_id, &old.order_id, stored_lines(new, &new.to_json()))?;
+    names::replace(db, tenant_id, &old.order_id, &previous, new)
 }
 
 /// The stored JSON of each line, in order.

@@ -170,7 +170,7 @@ pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestam
     on_db!(&mut *db, conn => diesel::update(shipments::table.find((&old.tenant_id, &old.shipment_id)))
         .set((shipments::document.eq(new.to_json().to_string()), shipments::updated_at.eq(now)))
         .execute(conn))?;
-    names::remove(db, (&old.tenant_id, &old.order_id), terms(old)?)?;
+    names::remove(db, &old.tenant_id, &old.order_id, terms(old)?)?;
     // Another shipment of the order may have the old number too.
     let all = of_orders(db, &old.tenant_id, &[&old.order_id])?;
     index(db, &all)

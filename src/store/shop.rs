@@ -150,7 +150,7 @@ pub fn is_channel(name: &str) -> bool {
 }
 
 /// A new shop with a random path. It is not stored yet, and has no API key.
-pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: &str, secret_name: &str) -> Result<Shop, DbError> {
+pub fn new(db: &mut Db, tenant_id: &str, channel: &str, kind: &str, secret_name: &str) -> Result<Shop, DbError> {
     let now = db.now()?;
     Ok(Shop {
         key_hash: String::new(),
@@ -185,11 +185,7 @@ pub(crate) fn replace(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
 }
 
 /// Pauses a shop's import since a time, or resumes it. Returns `false` if there is no such shop.
-pub fn set_paused(
-    db: &mut Db,
-    (tenant_id, channel): (&str, &str),
-    paused_at: Option<Timestamp>,
-) -> Result<bool, DbError> {
+pub fn set_paused(db: &mut Db, tenant_id: &str, channel: &str, paused_at: Option<Timestamp>) -> Result<bool, DbError> {
     // It is polled as soon as it is resumed: the polls after an outage skip paused shops.
     let values = (shops::paused_at.eq(paused_at), shops::next_poll_at.eq(db.now()?));
     Ok(on_db!(db, conn => diesel::update(shops::table.find((tenant_id, channel))).set(values).execute(conn))? == 1)

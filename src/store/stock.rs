@@ -162,12 +162,13 @@ pub enum Put {
 /// and is never rejected.
 pub fn put(
     db: &mut Db,
-    (tenant_id, sku): (&str, &str),
+    tenant_id: &str,
+    sku: &str,
     on_hand: Quantity,
     read_at: Option<db::Timestamp>,
     now: db::Timestamp,
 ) -> Result<Put, DbError> {
-    let row = NewStock::new((tenant_id, sku), on_hand, read_at, now);
+    let row = NewStock::new(tenant_id, sku, on_hand, read_at, now);
     let mut locked = lock(db, tenant_id, &[sku])?;
     if locked.is_empty() {
         if row.insert(db)? {
@@ -201,7 +202,8 @@ struct NewStock<'a> {
 
 impl<'a> NewStock<'a> {
     fn new(
-        (tenant_id, sku): (&'a str, &'a str),
+        tenant_id: &'a str,
+        sku: &'a str,
         on_hand: Quantity,
         read_at: Option<db::Timestamp>,
         now: db::Timestamp,

@@ -94,7 +94,7 @@ struct Ours {
 impl ErpPoller {
     /// Issues a new API key for a tenant's polls, if theirs was revoked.
     pub fn renew_key(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
-        internal::renew(db, (tenant_id, CLIENT), SCOPES)
+        internal::renew(db, tenant_id, CLIENT, SCOPES)
     }
 
     /// A poller on this database.
@@ -150,7 +150,7 @@ impl ErpPoller {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }
         let polled = erp.clone();
-        self.pools.writes.run(move |db| poll::end(db, &polled, (since, until), poll_error.as_deref())).await?;
+        self.pools.writes.run(move |db| poll::end(db, &polled, since, until, poll_error.as_deref())).await?;
         if since.hour() != until.hour() {
             // The next hourly polls cover this period, too.
             if let Err(error) =
@@ -282,7 +282,7 @@ impl ErpPoller {
         request: CommandRequest,
     ) -> Result<Option<String>, Problem> {
         let tenant_id = erp.tenant_id.clone();
-        let principal = self.pools.writes.run(move |db| internal::of_client(db, (&tenant_id, CLIENT), SCOPES)).await;
+        let principal = self.pools.writes.run(move |db| internal::of_client(db, &tenant_id, CLIENT, SCOPES)).await;
         let principal = principal.map_err(|error| error.problem(""))?;
         let digest = Sha256::new().chain_update(name).chain_update(&request.body).finalize();
         let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();

@@ -120,7 +120,7 @@ impl Notifier {
                 let no_server = || Failure::Misconfigured("the tenant has no mail server; see 'mail set'".to_owned());
                 let mailer = self.mailers.open(mail.filter(|mail| mail.kind == SMTP).ok_or_else(no_server)?)?;
                 let id = format!("ntf_{}", uuid::Uuid::now_v7().simple());
-                let email = Email::new(&id, &recipient.address, (&subject, &text), now)?;
+                let email = Email::new(&id, &recipient.address, &subject, &text, now)?;
                 mailer.send(&email, Instant::now() + self.timeout, || ()).await.map(drop)
             }
             Channel::Webhook => self.post(&recipient.address, &format!("{subject}\n\n{text}")).await,

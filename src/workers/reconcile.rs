@@ -164,7 +164,7 @@ impl Reconciler {
         loop {
             let from = after.clone();
             let page =
-                self.with_db(move |db, tenant, since| local::page(db, tenant, (since, until), from.as_ref(), PAGE));
+                self.with_db(move |db, tenant, since| local::page(db, tenant, since, until, from.as_ref(), PAGE));
             let page = page.await?;
             let Some(last) = page.last() else { return Ok(summary) };
             after = Some(last.position.clone());
@@ -285,7 +285,7 @@ impl Reconciler {
             self.with_db(move |db, tenant, _| Ok((local::latest_export(db, tenant, &order_id)?, db.now()?))).await;
         let (export, now) = read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
         let (message_id, payload) = export.unwrap_or_else(|| local::placeholder(&order.position.order_id, &reference));
-        Outgoing::new(&message_id, &payload, (1, now))
+        Outgoing::new(&message_id, &payload, 1, now)
     }
 
     /// Counts the result and reports a difference. With `fix`, it also queues a re-export.

@@ -118,7 +118,8 @@ impl StockSyncer {
         &self,
         shop: &Shop,
         buffer: i32,
-        (shop_progress, erp_progress): (Progress<'_>, Progress<'_>),
+        shop_progress: Progress<'_>,
+        erp_progress: Progress<'_>,
     ) -> Result<Plan, SyncError> {
         let products = self.apis.open(shop)?.products(shop_progress).await?;
         let mut facts = Facts { products, buffer, is_caught_up: true, ..Facts::default() };
@@ -267,8 +268,8 @@ impl StockSyncer {
 }
 
 /// Disables a sync and ends its issues. Returns `false` if it was not enabled.
-pub fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, DbError> {
-    let was_enabled = stock_syncs::disable(db, (tenant_id, channel))?;
+pub fn disable(db: &mut Db, tenant_id: &str, channel: &str) -> Result<bool, DbError> {
+    let was_enabled = stock_syncs::disable(db, tenant_id, channel)?;
     if let Some(shop) = shop::find(db, tenant_id, channel)? {
         of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;
         of_shop::set(db, &shop, IssueCode::StockRejected, None)?;

@@ -91,7 +91,7 @@ pub fn in_opposite_order(env: &Environment, shop: &Shop, percent: usize) -> Vec<
         thread::scope(|scope| {
             for worker in 0..8 {
                 let (orders, address) = (&orders, addresses[worker % addresses.len()]);
-                scope.spawn(move || opposite_commands(shop, address, (round, worker), orders));
+                scope.spawn(move || opposite_commands(shop, address, round, worker, orders));
             }
         });
         let cancels = [0, 1].map(|one| Intent::cancel(&format!("cancel-{round}-{one}"), &orders[one]));
@@ -108,7 +108,7 @@ pub fn in_opposite_order(env: &Environment, shop: &Shop, percent: usize) -> Vec<
     wrong
 }
 
-fn opposite_commands(shop: &Shop, address: SocketAddr, (round, worker): (usize, usize), orders: &[String; 2]) {
+fn opposite_commands(shop: &Shop, address: SocketAddr, round: usize, worker: usize, orders: &[String; 2]) {
     let client = format!("worker-{worker}");
     let mut skus = ["left", "right"];
     let mut way = [0, 1];

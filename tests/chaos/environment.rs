@@ -111,11 +111,11 @@ impl Environment {
         let hook = format!("http://{host}:{}/hooks", erp_proxy.address().port());
         let api_key = prepare(&place.url, &hook, promise);
         let mut services: Vec<Service> = (0..topology.processes)
-            .map(|number| Service::new(Task::Serve, &place.url, topology, (home.path(), number)))
+            .map(|number| Service::new(Task::Serve, &place.url, topology, home.path(), number))
             .collect();
         services.iter_mut().for_each(Service::start);
         let relay = (topology.with == With::RelayApart).then(|| {
-            let mut relay = Service::new(Task::Relay, &place.url, topology, (home.path(), topology.processes));
+            let mut relay = Service::new(Task::Relay, &place.url, topology, home.path(), topology.processes);
             relay.start();
             relay
         });
@@ -235,7 +235,7 @@ fn prepare(url: &str, hook: &str, promise: Promise) -> String {
 }
 
 impl Service {
-    fn new(task: Task, url: &str, topology: &Topology, (home, number): (&Path, usize)) -> Self {
+    fn new(task: Task, url: &str, topology: &Topology, home: &Path, number: usize) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let own =
             [SECRET, ("ORDERS_BIND", &address.to_string())].map(|(name, value)| (name.to_owned(), value.to_owned()));

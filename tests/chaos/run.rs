@@ -83,7 +83,7 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     let mut violations = Vec::new();
     match scenario.workload {
         Workload::Orders(workers) => {
-            trade(scenario, &mut env, &shop, (scale.families, workers, &mut rng), &mut outcome);
+            trade(scenario, &mut env, &shop, scale.families, workers, &mut rng, &mut outcome);
         }
         Workload::Contention(contention) => violations = contention(&env, &shop, scale.contention),
         Workload::Greedy(overload) => (outcome.figures, violations) = overload(&env, &shop, scale.contention),
@@ -109,7 +109,9 @@ fn trade(
     scenario: &Scenario,
     env: &mut Environment,
     shop: &Shop,
-    (families, workers, rng): (usize, usize, &mut Rng),
+    families: usize,
+    workers: usize,
+    rng: &mut Rng,
     outcome: &mut Outcome,
 ) {
     let front = env.front.address();

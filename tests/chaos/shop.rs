@@ -117,7 +117,7 @@ impl Shop {
             self.progress.add(|counts| counts.sent += 1);
             match judge(response.as_ref()) {
                 Verdict::Stored { response, replayed } => {
-                    self.journal.ok(intent, client, number, (&response, replayed));
+                    self.journal.ok(intent, client, number, &response, replayed);
                     self.progress.add(|counts| {
                         counts.completed += 1;
                         counts.replays += u64::from(replayed);

@@ -53,17 +53,12 @@ fn sell(dialect: Dialect) {
     assert_eq!(tryton.rows(sales), bought);
 
     let numbers = [0, 1].map(|at| bought[at]["number"].as_str().expect("a number is text"));
-    ship_and_cancel((&tryton, &to_erp), &database, &shop, numbers);
+    ship_and_cancel(&tryton, &to_erp, &database, &shop, numbers);
 }
 
 /// The two mugs of one order leave one after the other, the second without its number at first. The
 /// staff cancel another order.
-fn ship_and_cancel(
-    (tryton, to_erp): (&Tryton, &LossyProxy),
-    database: &Database,
-    shop: &Shop,
-    [mugs, other]: [&str; 2],
-) {
+fn ship_and_cancel(tryton: &Tryton, to_erp: &LossyProxy, database: &Database, shop: &Shop, [mugs, other]: [&str; 2]) {
     let to_shop = LossyProxy::to(shop.address());
     tell(database, to_shop.address());
     let heard = || database.count("outbox WHERE destination = 'shop:shop' AND state = 'delivered'");

@@ -272,7 +272,7 @@ impl Outgoing {
     ///
     /// # Errors
     /// [`Failure::Conflict`] if it is unreadable.
-    pub fn new(message_id: &str, payload: &str, (number, now): (i32, Timestamp)) -> Result<Outgoing, Failure> {
+    pub fn new(message_id: &str, payload: &str, number: i32, now: Timestamp) -> Result<Outgoing, Failure> {
         let unreadable = |what: &str| Failure::Conflict(format!("the stored message {what}"));
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable("cannot be read"))?;
         let message_type = document.text("type").and_then(MessageType::from_text);

@@ -282,7 +282,7 @@ pub fn nothing_changed(failure: Failure) -> Failure {
 }
 
 /// Validates the API key in the variable `name` as a bearer token (RFC 6750, section 2.1).
-pub fn bearer_key((name, key): (&str, &str), erp: &str) -> Result<String, Failure> {
+pub fn bearer_key(name: &str, key: &str, erp: &str) -> Result<String, Failure> {
     let key = key.trim();
     if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Failure::Misconfigured(format!(

@@ -105,7 +105,7 @@ impl Session<'_> {
             // Without this context the delivery keeps the old address.
             let write =
                 json!({"ids": [sale_id], "vals": values, "context": {"update_delivery_shipping_partner": true}});
-            accepted(self.api.call((SALE, "write"), &write).await?, "change the sale")?;
+            accepted(self.api.call(SALE, "write", &write).await?, "change the sale")?;
             if amendment.touches(LINE_FIELDS) { self.match_total(amendment).await } else { Ok(()) }
         };
         self.while_unlocked(*sale_id, write).await?;
@@ -173,7 +173,7 @@ impl Session<'_> {
         let Some(remainder) = comparison::rounding(&totals, order).map_err(differs)? else { return Ok(()) };
         let name = format!("sale ({})", sale::name(&sale).unwrap_or_default());
         let reference = format!("{} {}", delivery.reference, delivery.message_id);
-        self.add_rounding((SALE, *sale_id, &name), &reference, &comparison::rounding_line(order, remainder)).await
+        self.add_rounding(SALE, *sale_id, &name, &reference, &comparison::rounding_line(order, remainder)).await
     }
 
     /// Puts the new instructions above the note of each open delivery, which staff may have edited.
@@ -189,7 +189,7 @@ impl Session<'_> {
             if !old.contains(&delivery.message_id) {
                 let write =
                     json!({"ids": [value::id(&picking, &["id"])], "vals": {"note": format!("<p>{update}</p>{old}")}});
-                accepted(self.api.call((PICKING, "write"), &write).await?, "change the delivery's note")?;
+                accepted(self.api.call(PICKING, "write", &write).await?, "change the delivery's note")?;
             }
         }
         Ok(())
@@ -203,7 +203,7 @@ impl Session<'_> {
         }
         let body = html(&format!("{text}\nMessage: {}", delivery.message_id));
         let note = json!({"ids": [sale_id], "body": body, "body_is_html": true});
-        accepted(self.api.call((SALE, "message_post"), &note).await?, "accept the note about the change")
+        accepted(self.api.call(SALE, "message_post", &note).await?, "accept the note about the change")
     }
 }
 

@@ -65,10 +65,10 @@ pub(super) type Row = Vec<(&'static str, String)>;
 
 impl Api {
     /// `base` is the URL of Odoo's web interface.
-    pub(super) fn new(client: &Client, base: Url, database: &str, key: (&str, &str)) -> Result<Api, Failure> {
+    pub(super) fn new(client: &Client, base: Url, database: &str, key_name: &str, key: &str) -> Result<Api, Failure> {
         let database = database.to_owned();
-        let key_name = key.0.to_owned();
-        Ok(Api { client: client.clone(), base, database, key: bearer_key(key, "Odoo")?, key_name, now: None })
+        let key = bearer_key(key_name, key, "Odoo")?;
+        Ok(Api { client: client.clone(), base, database, key, key_name: key_name.to_owned(), now: None })
     }
 
     /// A copy for the attempt at `now`.
@@ -89,14 +89,15 @@ impl Api {
     }
 
     /// Calls a method that may write. Fails with [`Failure::Unknown`] if it may have.
-    pub(super) async fn call(&self, method: (&str, &str), arguments: &Value) -> Result<Reply, Failure> {
-        Ok(self.call_dated(method, arguments).await?.0)
+    pub(super) async fn call(&self, model: &str, method: &str, arguments: &Value) -> Result<Reply, Failure> {
+        Ok(self.call_dated(model, method, arguments).await?.0)
     }
 
     /// Like [`Api::call`], and also returns the time on Odoo's clock.
     pub(super) async fn call_dated(
         &self,
-        (model, method): (&str, &str),
+        model: &str,
+        method: &str,
         arguments: &Value,
     ) -> Result<(Reply, Option<Timestamp>), Failure> {
         let request = Request::new("POST", self.url(&["json", "2", model, method])?)
@@ -105,29 +106,29 @@ impl Api {
             .header("x-odoo-database", &self.database)
             .body(arguments.to_string());
         let response = self.client.send(request.max_response(MAX_RESPONSE)).await?;
-        Ok((self.classify(&response, (model, method))?, response.date()))
+        Ok((self.classify(&response, model, method)?, response.date()))
     }
 
     /// Calls a read-only method.
-    pub(super) async fn call_read_only(&self, method: (&str, &str), arguments: &Value) -> Result<Reply, Failure> {
-        self.call(method, arguments).await.map_err(nothing_changed)
+    pub(super) async fn call_read_only(&self, model: &str, method: &str, arguments: &Value) -> Result<Reply, Failure> {
+        self.call(model, method, arguments).await.map_err(nothing_changed)
     }
 
     /// The records that match a domain.
     pub(super) async fn search(&self, model: &str, domain: Value, fields: &[&str]) -> Result<Vec<Json>, Failure> {
-        let reply = self.call_read_only((model, "search_read"), &json!({"domain": domain, "fields": fields})).await?;
+        let reply = self.call_read_only(model, "search_read", &json!({"domain": domain, "fields": fields})).await?;
         records(reply, model)
     }
 
     pub(super) async fn read(&self, model: &str, id: i64, fields: &[&str]) -> Result<Option<Json>, Failure> {
-        let reply = self.call_read_only((model, "read"), &json!({"ids": [id], "fields": fields})).await?;
+        let reply = self.call_read_only(model, "read", &json!({"ids": [id], "fields": fields})).await?;
         Ok(records(reply, model)?.into_iter().next())
     }
 
     /// Resolves the external id `(module, name)`.
-    pub(super) async fn cached(&self, (module, name): (&str, &str)) -> Result<Cached, Failure> {
+    pub(super) async fn cached(&self, module: &str, name: &str) -> Result<Cached, Failure> {
         let query = json!({"module": module, "xml_id": name});
-        match self.call_read_only(("ir.model.data", "check_object_reference"), &query).await? {
+        match self.call_read_only("ir.model.data", "check_object_reference", &query).await? {
             Reply::Done(found) => {
                 let id = found.as_array().and_then(|pair| value::id(pair.get(1)?, &[]));
                 Ok(id.map_or(Cached::Hidden, Cached::Id))
@@ -151,7 +152,7 @@ impl Api {
         let data: Vec<Vec<String>> =
             rows.iter().map(|row| columns.iter().map(|column| cell(row, column)).collect()).collect();
         let import = json!({"fields": columns, "data": data, "context": idempotent_import()});
-        let reply = match self.call((model, "load"), &import).await? {
+        let reply = match self.call(model, "load", &import).await? {
             Reply::Done(reply) => reply,
             rejected @ Reply::Rejected(_) => return Ok(rejected),
         };
@@ -165,7 +166,7 @@ impl Api {
 
     /// Odoo never responds to a call with HTML. A page means that the database is down or misnamed,
     /// or that a proxy responded.
-    fn classify(&self, response: &Response, (model, method): (&str, &str)) -> Result<Reply, Failure> {
+    fn classify(&self, response: &Response, model: &str, method: &str) -> Result<Reply, Failure> {
         let status = response.status;
         if status == 429 {
             let retry_after = self.now.and_then(|now| retry_after(&response.headers, now));

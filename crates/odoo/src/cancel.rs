@@ -44,7 +44,7 @@ impl Session<'_> {
 
     async fn press_cancel(&self, id: i64, name: &str) -> Result<Receipt, Failure> {
         let unknown = |failure: Failure| Failure::Unknown(failure.to_string());
-        let reply = self.api.call((SALE, "action_cancel"), &json!({"ids": [id]})).await?;
+        let reply = self.api.call(SALE, "action_cancel", &json!({"ids": [id]})).await?;
         let now = self.api.read(SALE, id, PROGRESS_FIELDS).await.map_err(unknown)?;
         let Some(now) = now.filter(|sale| state(sale) == "cancel") else {
             let message = super::rejection_reason(reply)?;

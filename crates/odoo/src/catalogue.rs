@@ -129,7 +129,7 @@ pub(super) async fn candidates(api: &Api, source: &Source, search: &str) -> Resu
         ["name", "ilike", search],
     ]);
     let query = json!({"domain": domain, "fields": ["default_code", "name"], "limit": MAX_CANDIDATES});
-    let rows = records(api.call_read_only(("product.product", "search_read"), &query).await?, "product.product")?;
+    let rows = records(api.call_read_only("product.product", "search_read", &query).await?, "product.product")?;
     let candidate = |row: &Json| {
         Some(Candidate { target: row.text("default_code")?.to_owned(), name: shortened(row.text("name")?) })
     };
@@ -176,7 +176,7 @@ impl Units {
             let named = options.sales.units.iter().find(|Named(known, _)| known == code).map(|Named(_, id)| *id);
             let id = match (named, odoo_name(code)) {
                 (Some(id), _) => Some(i64::from(id)),
-                (None, Some(name)) if !codes.contains_key(code) => match api.cached(("uom", name)).await? {
+                (None, Some(name)) if !codes.contains_key(code) => match api.cached("uom", name).await? {
                     Cached::Id(id) => Some(id),
                     Cached::Hidden => {
                         return Err(Failure::NotDelivered(format!("the unit {name} is not visible in the ERP")));
@@ -199,7 +199,7 @@ impl Units {
     }
 
     /// Converts a quantity to the product's unit.
-    pub(super) fn quantity(&self, (qty, code): (Decimal, &str), product: &Product) -> Result<Decimal, String> {
+    pub(super) fn quantity(&self, qty: Decimal, code: &str, product: &Product) -> Result<Decimal, String> {
         let theirs = self.known.get(&product.unit.0);
         let converted = if counts_pieces(code) {
             Some(qty)

@@ -28,7 +28,7 @@ impl Session<'_> {
             "move_ids": {"fields": {"picking_id": {}, "product_id": {}, "quantity": {}, "state": {}}}});
         let sale = json!({"origin": {}, "delivery_status": {}, "state": {}, "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
         let query = json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
-        let (response, erp_time) = self.read_dated((SALE, "web_search_read"), &query).await?;
+        let (response, erp_time) = self.read_dated(SALE, "web_search_read", &query).await?;
         let rows = response.get("records").and_then(Json::as_array).filter(|rows| rows.len() <= PAGE);
         let rows = rows.ok_or_else(|| Failure::NotDelivered("the ERP's response is not a list of sales".to_owned()))?;
         let names = self.names_of(SALE, &ids(rows)).await?;
@@ -50,15 +50,15 @@ impl Session<'_> {
         let mut fields =
             json!({"name": {}, "state": {}, "date_done": {}, "location_id": place, "location_dest_id": place});
         let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
-        if self.read_dated(("stock.picking", "fields_get"), &query).await?.0.get("carrier_id").is_some() {
+        if self.read_dated("stock.picking", "fields_get", &query).await?.0.get("carrier_id").is_some() {
             fields["carrier_id"] = json!({"fields": {"name": {}}});
             (fields["carrier_tracking_ref"], fields["carrier_tracking_url"]) = (json!({}), json!({}));
         }
         Ok(fields)
     }
 
-    async fn read_dated(&self, method: (&str, &str), query: &Value) -> Result<(Json, Option<Timestamp>), Failure> {
-        match self.api.call_dated(method, query).await? {
+    async fn read_dated(&self, model: &str, method: &str, query: &Value) -> Result<(Json, Option<Timestamp>), Failure> {
+        match self.api.call_dated(model, method, query).await? {
             (Reply::Done(response), erp_time) => Ok((response, erp_time)),
             (Reply::Rejected(message), _) => {
                 Err(Failure::Misconfigured(format!("could not read deliveries from the ERP: {message}")))

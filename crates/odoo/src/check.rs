@@ -26,7 +26,7 @@ impl Session<'_> {
     /// Verifies the connection, the permissions and the master data, and describes the instance.
     pub(super) async fn check_connection(&self) -> Result<String, Failure> {
         // The first call verifies the URL, the database and the key.
-        self.api.call_read_only(("res.users", "context_get"), &json!({})).await.map_err(|failure| match failure {
+        self.api.call_read_only("res.users", "context_get", &json!({})).await.map_err(|failure| match failure {
             Failure::NotDelivered(detail) => Failure::NotDelivered(format!(
                 "{detail} The URL must be that of Odoo's web interface, --database the database name, \
                  and Odoo version 19 or later"
@@ -42,7 +42,7 @@ impl Session<'_> {
 
     /// A missing accounting permission is a conflict of this message only, so orders continue.
     pub(super) async fn check_accounting_right(&self, model: &str, what: &str) -> Result<(), Failure> {
-        match self.api.call_read_only((model, "has_access"), &json!({"operation": "create"})).await? {
+        match self.api.call_read_only(model, "has_access", &json!({"operation": "create"})).await? {
             Reply::Done(Json::Bool(false)) => Err(Failure::Conflict(format!(
                 "the API user may not write {what}; add the group account.group_account_invoice to it, and retry"
             ))),
@@ -55,14 +55,14 @@ impl Session<'_> {
     pub(super) async fn check_rights(&self) -> Result<(), Failure> {
         let missing = |text: String| Err(Failure::Misconfigured(text));
         for (model, group) in RIGHTS {
-            let reply = self.api.call_read_only((model, "has_access"), &json!({"operation": "create"})).await?;
+            let reply = self.api.call_read_only(model, "has_access", &json!({"operation": "create"})).await?;
             if reply == Reply::Done(Json::Bool(false)) {
                 return missing(format!("the API user may not create {model}; add the group {group} to it"));
             }
         }
         for (model, fields, advice) in REQUIRED_FIELDS {
             let one = json!({"domain": [], "fields": fields, "limit": 1});
-            match self.api.call_read_only((model, "search_read"), &one).await {
+            match self.api.call_read_only(model, "search_read", &one).await {
                 Ok(Reply::Rejected(text)) | Err(Failure::Misconfigured(text)) => {
                     return missing(format!("{advice}: {text}"));
                 }
@@ -83,11 +83,11 @@ impl Session<'_> {
 
     /// Whether the API user has a group, if Odoo tells.
     pub(super) async fn has_group(&self, group: &str) -> Result<Option<bool>, Failure> {
-        let Reply::Done(user) = self.api.call_read_only(("res.users", "context_get"), &json!({})).await? else {
+        let Reply::Done(user) = self.api.call_read_only("res.users", "context_get", &json!({})).await? else {
             return Ok(None);
         };
         let query = json!({"ids": [value::id(&user, &["uid"])], "group_ext_id": group});
-        Ok(match self.api.call_read_only(("res.users", "has_group"), &query).await? {
+        Ok(match self.api.call_read_only("res.users", "has_group", &query).await? {
             Reply::Done(has) => has.as_bool(),
             Reply::Rejected(_) => None,
         })

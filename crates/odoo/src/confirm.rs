@@ -19,13 +19,14 @@ impl Session<'_> {
     /// held. Returns its name.
     pub(super) async fn confirm(
         &self,
-        (id, mut sale): (i64, Json),
+        id: i64,
+        mut sale: Json,
         delivery: &Outgoing,
         is_held: bool,
     ) -> Result<Option<String>, Failure> {
         if self.options.sales.target_of(is_held) == Target::Confirmed && is_draft(&sale) {
             // Odoo rejects this if someone else has just confirmed it, so read the state back.
-            let reply = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await?;
+            let reply = self.api.call(SALE, "action_confirm", &json!({"ids": [id]})).await?;
             sale = self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_visible)?;
             if is_draft(&sale) {
                 let reason = rejection_reason(reply)?;
@@ -53,7 +54,7 @@ impl Session<'_> {
         }
         let sale = self.find(&delivery.reference, FIELDS).await?.ok_or_else(gone)?;
         if state(&sale) != "cancel" {
-            self.confirm((value::id(&sale, &["id"]).ok_or_else(not_visible)?, sale), delivery, false).await?;
+            self.confirm(value::id(&sale, &["id"]).ok_or_else(not_visible)?, sale, delivery, false).await?;
         }
         Ok(())
     }
@@ -64,12 +65,12 @@ impl Session<'_> {
         let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(gone);
         let mut sale = read().await?;
         if state(&sale) == "cancel" {
-            accepted(self.api.call((SALE, "action_draft"), &json!({"ids": [id]})).await?, "reopen the sale")?;
+            accepted(self.api.call(SALE, "action_draft", &json!({"ids": [id]})).await?, "reopen the sale")?;
             sale = read().await?;
             if state(&sale) == "cancel" {
                 return Err(not_visible());
             }
         }
-        Ok(Receipt::created(self.confirm((id, sale), delivery, delivery.content.held).await?))
+        Ok(Receipt::created(self.confirm(id, sale, delivery, delivery.content.held).await?))
     }
 }

@@ -18,7 +18,7 @@ impl Session<'_> {
     pub(super) async fn carrier(&self, order: &Order) -> Result<Option<i64>, Failure> {
         let Some(method) = shipping_method(order).map(str::to_lowercase) else { return Ok(None) };
         let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
-        let fields = self.api.call_read_only((SALE, "fields_get"), &query).await?;
+        let fields = self.api.call_read_only(SALE, "fields_get", &query).await?;
         if !matches!(fields, Reply::Done(fields) if fields.get("carrier_id").is_some()) {
             return Ok(None);
         }
@@ -36,7 +36,7 @@ impl Session<'_> {
         if ids.is_empty() {
             return Ok(());
         }
-        match self.api.call((PICKING, "write"), &json!({"ids": ids, "vals": {"note": html(&text)}})).await? {
+        match self.api.call(PICKING, "write", &json!({"ids": ids, "vals": {"note": html(&text)}})).await? {
             Reply::Done(_) => Ok(()),
             Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
             Reply::Rejected(text) => Err(Failure::Conflict(format!("the ERP rejected the delivery's note: {text}"))),

@@ -92,10 +92,10 @@ impl Driver for OdooDriver {
     }
 
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
-        let (url, key) = access.of(settings)?;
+        let (url, (key_name, key)) = access.of(settings)?;
         let mut options = Options::read(settings.options)?;
         options.sales.apply(settings.mappings)?;
-        let api = Api::new(&access.client, url, &options.database, key)?;
+        let api = Api::new(&access.client, url, &options.database, key_name, key)?;
         Ok(Box::new(Odoo { api, options, tenant: settings.tenant_id.to_owned() }))
     }
 }
@@ -202,7 +202,7 @@ impl Session<'_> {
         let mut sale = read().await?;
         if let Some(remainder) = sale::rounding(&sale, &order)? {
             let name = format!("sale ({})", sale::name(&sale).unwrap_or_default());
-            self.add_rounding((SALE, id, &name), &delivery.reference, &comparison::rounding_line(&order, remainder))
+            self.add_rounding(SALE, id, &name, &delivery.reference, &comparison::rounding_line(&order, remainder))
                 .await?;
             sale = read().await?;
             if let Some(remainder) = sale::rounding(&sale, &order)? {
@@ -210,14 +210,16 @@ impl Session<'_> {
                 return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
             }
         }
-        self.confirm((id, sale), delivery, order.waits_for_payment()).await
+        self.confirm(id, sale, delivery, order.waits_for_payment()).await
     }
 
     /// Adds the single line of `rounding` to a sales order or credit note. Its external id makes a
     /// retry safe.
     async fn add_rounding(
         &self,
-        (model, id, name): (&str, i64, &str),
+        model: &str,
+        id: i64,
+        name: &str,
         reference: &str,
         rounding: &Order,
     ) -> Result<(), Failure> {

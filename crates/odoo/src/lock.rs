@@ -19,7 +19,7 @@ impl Session<'_> {
     ) -> Result<T, Failure> {
         let read =
             async || Ok::<_, Failure>(self.api.read(SALE, id, &["state", "locked"]).await?.unwrap_or(Json::Null));
-        let press = async |action, what| accepted(self.api.call((SALE, action), &json!({"ids": [id]})).await?, what);
+        let press = async |action, what| accepted(self.api.call(SALE, action, &json!({"ids": [id]})).await?, what);
         let was_locked = read().await?.get("locked").and_then(Json::as_bool) == Some(true);
         if was_locked {
             press("action_unlock", "unlock the sale").await?;

@@ -43,7 +43,7 @@ impl Session<'_> {
             let names = self.names_of(model, ids).await?;
             Ok::<_, Failure>(ids.iter().copied().find(|id| is_named(&names, *id, name)))
         };
-        match self.api.cached((MODULE, name.name())).await? {
+        match self.api.cached(MODULE, name.name()).await? {
             Cached::Nothing => return Ok(Found::Nothing),
             Cached::Id(id) if own(&[id]).await?.is_some() => return Ok(Found::Record(id)),
             Cached::Id(_) | Cached::Hidden => {}
@@ -57,7 +57,7 @@ impl Session<'_> {
         if ids.is_empty() {
             return Ok(Json::object([]));
         }
-        match self.api.call_read_only((model, "get_external_id"), &json!({"ids": ids})).await? {
+        match self.api.call_read_only(model, "get_external_id", &json!({"ids": ids})).await? {
             Reply::Done(names @ Json::Object(_)) => Ok(names),
             Reply::Done(_) => Err(Failure::NotDelivered("the ERP's response has no external ids".to_owned())),
             Reply::Rejected(text) => {

@@ -86,7 +86,7 @@ impl Session<'_> {
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }
-        let reply = self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await;
+        let reply = self.api.call(PAYMENT, "action_post", &json!({"ids": [value::id(&payment, &["id"])]})).await;
         // An earlier request may have posted it, or Odoo may have crashed after committing.
         if matches!(reply, Ok(Reply::Rejected(_)) | Err(Failure::Crashed(_)))
             && self.payment(id, booking).await.map_err(outcome_unknown)?.is_some_and(|now| state(&now) != "draft")
@@ -104,7 +104,7 @@ impl Session<'_> {
             return Err(possible_duplicate());
         }
         let note = json!({"ids": [sale], "body": html(&text::payment(delivery)?), "body_is_html": true});
-        match self.api.call((SALE, "message_post"), &note).await {
+        match self.api.call(SALE, "message_post", &note).await {
             Ok(Reply::Done(_)) => Ok(Receipt::created(None)),
             Ok(Reply::Rejected(text)) => Err(super::rejected_unless_transient(text)),
             Err(crash @ Failure::Crashed(_)) => {

@@ -43,7 +43,7 @@ impl Session<'_> {
         if let (id, _, Some(remainder)) = self.credit_note(&credit).await?.ok_or_else(not_visible)? {
             let name = format!("credit note (id {id})");
             let line = comparison::rounding_line(&credit.order, remainder);
-            self.add_rounding((MODEL, id, &name), &refund::reference(&credit.refund_id), &line).await?;
+            self.add_rounding(MODEL, id, &name, &refund::reference(&credit.refund_id), &line).await?;
             if let Some((_, _, Some(remainder))) = self.credit_note(&credit).await? {
                 return Err(Failure::Conflict(format!("the ERP's {name} still lacks {remainder} of its total")));
             }
@@ -113,7 +113,7 @@ impl Session<'_> {
         match note.text("state") {
             Some("cancel") => Ok(Receipt::already_there(None)),
             Some("draft") => {
-                let reply = self.api.call((MODEL, "button_cancel"), &json!({"ids": [id]})).await?;
+                let reply = self.api.call(MODEL, "button_cancel", &json!({"ids": [id]})).await?;
                 accepted(reply, "cancel the credit note").map(|()| Receipt::created(None))
             }
             _ => Err(Failure::Rejected(format!(

@@ -44,8 +44,7 @@ fn refunded<'a>(
     for (line, row) in sold.iter().filter(|(line, _)| line.kind == LineKind::Product) {
         let qty = refunded_of(line, std::slice::from_ref(&credit.refund));
         let Some(line_id) = line.line_id.as_deref().filter(|_| !qty.is_zero()) else { continue };
-        let convert =
-            |qty| mapping.units.quantity((qty, &line.unit), mapping.product(line)?).map_err(Failure::Rejected);
+        let convert = |qty| mapping.units.quantity(qty, &line.unit, mapping.product(line)?).map_err(Failure::Rejected);
         let due = convert(line.qty - refunded_of(line, &credit.earlier))?;
         found.push(Refunded { line_id, sold: row, due, qty: convert(qty)? });
     }
@@ -107,7 +106,7 @@ impl Session<'_> {
             return Ok(());
         }
         let write = json!({"ids": [sale_id], "vals": {"order_line": commands}});
-        let write = async { accepted(self.api.call((SALE, "write"), &write).await?, "change the refunded quantity") };
+        let write = async { accepted(self.api.call(SALE, "write", &write).await?, "change the refunded quantity") };
         self.while_unlocked(sale_id, write).await
     }
 }

@@ -128,7 +128,7 @@ impl Mapping<'_> {
         let product = self.product(line)?;
         let named = name.as_deref().or(sku.as_deref()).unwrap_or(kind.as_str());
         let text = [Some(named.to_owned()), attributes(line)].into_iter().flatten().collect::<Vec<_>>().join("\n");
-        let qty = self.units.quantity((*qty, unit), product).map_err(Failure::Rejected)?;
+        let qty = self.units.quantity(*qty, unit, product).map_err(Failure::Rejected)?;
         let taxes = resolver.map_or(Ok(Vec::new()), |resolver| resolver.of_line(line))?;
         let mut row = vec![
             ("order_line/product_id/.id", product.id.to_string()),

@@ -84,7 +84,7 @@ impl Session<'_> {
         // An empty list means all warehouses of the company.
         let context = json!({"warehouse_id": self.options.sales.warehouses});
         let query = json!({"domain": domain, "fields": fields, "order": "id", "limit": PAGE, "context": context});
-        records(self.api.call_read_only((model, "search_read"), &query).await?, model)
+        records(self.api.call_read_only(model, "search_read", &query).await?, model)
     }
 }
 

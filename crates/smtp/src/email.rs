@@ -26,7 +26,7 @@ impl Email {
     ///
     /// # Errors
     /// [`Failure::Misconfigured`] if the address is invalid.
-    pub fn new(message_id: &str, to: &str, (subject, text): (&str, &str), date: Timestamp) -> Result<Email, Failure> {
+    pub fn new(message_id: &str, to: &str, subject: &str, text: &str, date: Timestamp) -> Result<Email, Failure> {
         let invalid = |_| Failure::Misconfigured(format!("'{to}' is not an email address"));
         Ok(Email {
             message_id: message_id.to_owned(),

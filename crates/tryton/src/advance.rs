@@ -23,7 +23,7 @@ impl Session<'_> {
         let mapping = Mapping { order: rounding, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let change = Json::object([("lines", value::create(mapping.lines()?))]);
         let id = value::id(sale, &["id"]).ok_or_else(no_id)?;
-        match self.rest.update((SALE, id), &change, FIELDS).await? {
+        match self.rest.update(SALE, id, &change, FIELDS).await? {
             Reply::Done(sale) => Ok(sale),
             Reply::Rejected(text) => {
                 let name = sale::name(sale).unwrap_or_default();
@@ -70,7 +70,7 @@ impl Session<'_> {
         let find = async || self.find(&delivery.reference).await?.ok_or_else(gone);
         let mut sale = find().await?;
         if state(&sale) == "cancelled" {
-            self.rest.press((SALE, value::id(&sale, &["id"]).ok_or_else(no_id)?), "draft", FIELDS).await?;
+            self.rest.press(SALE, value::id(&sale, &["id"]).ok_or_else(no_id)?, "draft", FIELDS).await?;
             sale = find().await?;
         }
         if self.is_cancelled(&sale).await? {
@@ -91,7 +91,7 @@ impl Session<'_> {
     ) -> Result<Option<String>, Failure> {
         while let Some(button) = next_step(&sale, target)? {
             let id = value::id(&sale, &["id"]).ok_or_else(no_id)?;
-            let reply = self.rest.press((SALE, id), button, FIELDS).await?;
+            let reply = self.rest.press(SALE, id, button, FIELDS).await?;
             let before = state(&sale).to_owned();
             // A button's response predates the processing that it triggers, so read the sale back.
             let now = self.find(reference).await?;

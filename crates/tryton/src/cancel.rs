@@ -37,7 +37,7 @@ impl Session<'_> {
             _ if self.is_cancelled(&sale).await? => return Ok(Receipt::CANCELLED_BEFORE),
             _ => return too_late(&sale, ""),
         }
-        match self.rest.press((SALE, id), "cancel", FIELDS).await? {
+        match self.rest.press(SALE, id, "cancel", FIELDS).await? {
             Reply::Done(_) => Ok(Receipt::CANCELLED),
             Reply::Rejected(text) => match self.find(reference).await? {
                 Some(sale) if state(&sale) == "cancelled" => Ok(Receipt::CANCELLED),

@@ -124,11 +124,11 @@ pub(super) async fn fetch(fetcher: &Fetcher<'_>, order: &Order) -> Result<Catalo
     }
     let addresses = [&order.billing_address, &order.shipping_address].into_iter().flatten();
     let countries = addresses.filter_map(|address| address.country.clone()).collect();
-    let found = fetcher.by_text(("country.country", "code"), countries, &["code"]).await?;
+    let found = fetcher.by_text("country.country", "code", countries, &["code"]).await?;
     catalogue.countries =
         found.into_iter().filter_map(|(code, rows)| Some((code, value::id(rows.first()?, &["id"])?))).collect();
     let currency = BTreeSet::from([order.currency.clone()]);
-    let found = fetcher.by_text(("currency.currency", "code"), currency, &["code"]).await?;
+    let found = fetcher.by_text("currency.currency", "code", currency, &["code"]).await?;
     catalogue.currency = found.values().flatten().find_map(|row| value::id(row, &["id"]));
     Ok(catalogue)
 }
@@ -145,7 +145,7 @@ pub(super) struct Fetcher<'a> {
 impl Fetcher<'_> {
     async fn products(&self, codes: BTreeSet<String>) -> Result<HashMap<String, Vec<Product>>, Failure> {
         let fields = ["code", "sale_price_uom", "sale_uom.digits", "template.account_category.customer_taxes_used"];
-        let found = self.by_text(("product.product", "code"), codes, &fields).await?;
+        let found = self.by_text("product.product", "code", codes, &fields).await?;
         // Tryton omits fields that the user may not read. A product that is not for sale has null.
         if found.values().flatten().any(|row| row.get("sale_uom").is_none()) {
             self.cache.clear();
@@ -234,7 +234,8 @@ impl Fetcher<'_> {
     /// The records whose field has one of these values, grouped by value.
     async fn by_text(
         &self,
-        (model, field): (&'static str, &str),
+        model: &'static str,
+        field: &str,
         texts: BTreeSet<String>,
         fields: Fields<'_>,
     ) -> Result<BTreeMap<String, Vec<Json>>, Failure> {

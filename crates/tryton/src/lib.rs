@@ -89,11 +89,15 @@ impl Driver for TrytonDriver {
     }
 
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
-        let (url, key) = access.of(settings)?;
+        let (url, (key_name, key)) = access.of(settings)?;
         let place = format!("{} {url} {}", settings.tenant_id, settings.options);
         let mut options = Options::read(settings.options)?;
         options.sales.apply(settings.mappings)?;
-        Ok(Box::new(Tryton { rest: Rest::new(&access.client, url, key)?, options, cache: self.caches.of(&place) }))
+        Ok(Box::new(Tryton {
+            rest: Rest::new(&access.client, url, key_name, key)?,
+            options,
+            cache: self.caches.of(&place),
+        }))
     }
 }
 

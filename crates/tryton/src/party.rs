@@ -114,7 +114,7 @@ async fn with_addresses(rest: &Rest, party: Json, addresses: &[Json]) -> Result<
         if addresses.is_empty() && all(&party).is_empty() { vec![Json::Object(Vec::new())] } else { distinct(lacking) };
     let Some(id) = value::id(&party, &["id"]).filter(|_| !lacking.is_empty()) else { return Ok(party) };
     let change = Json::object([("addresses", value::create(lacking))]);
-    match rest.update((MODEL, id), &change, FIELDS).await.map_err(nothing_changed)? {
+    match rest.update(MODEL, id, &change, FIELDS).await.map_err(nothing_changed)? {
         Reply::Done(party) => Ok(party),
         Reply::Rejected(text) => Err(Failure::Rejected(format!("the ERP rejected the address: {text}"))),
         Reply::Missing => Err(Failure::NotDelivered("the ERP's party has just been deleted".to_owned())),

@@ -55,7 +55,7 @@ impl Session<'_> {
                 // Otherwise Tryton books it on the day of the request.
                 let rest = self.rest.with("clearing_date", value::date(booking.day));
                 let id = id_of(&payment).ok_or_else(no_id)?;
-                let reply = rest.press((PAYMENT, id), "succeed", &["state"]).await?;
+                let reply = rest.press(PAYMENT, id, "succeed", &["state"]).await?;
                 // An earlier request may have completed it.
                 if matches!(reply, Reply::Rejected(_))
                     && let Some(booked) = self.find_payment(delivery).await?
@@ -72,7 +72,7 @@ impl Session<'_> {
     /// serves reads while commits wait, so "not found" would prove nothing. This write queues
     /// behind such a commit. A rejection of it is ignored.
     async fn await_earlier_commits(&self, sale: i64) -> Result<(), Failure> {
-        match self.rest.update((SALE, sale), &Json::Object(Vec::new()), &["id"]).await.map_err(nothing_changed) {
+        match self.rest.update(SALE, sale, &Json::Object(Vec::new()), &["id"]).await.map_err(nothing_changed) {
             Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) => Err(failure),
             _ => Ok(()),
         }
@@ -84,7 +84,7 @@ impl Session<'_> {
         payments.sort_by_key(|payment| (progress(payment), Reverse(id_of(payment))));
         let kept = payments.pop().ok_or_else(no_id)?;
         for duplicate in payments.iter().filter(|payment| state(payment) == "processing").filter_map(id_of) {
-            let reply = self.rest.press((PAYMENT, duplicate), "fail", &["state"]).await?;
+            let reply = self.rest.press(PAYMENT, duplicate, "fail", &["state"]).await?;
             // Another relay may have failed it already.
             if matches!(reply, Reply::Rejected(_))
                 && self.rest.record(PAYMENT, duplicate, &["state"]).await?.is_some_and(|now| state(&now) == "failed")

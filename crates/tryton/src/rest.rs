@@ -46,14 +46,14 @@ pub(super) type Fields<'a> = &'a [&'a str];
 
 impl Rest {
     /// `url` is `https://HOST/DATABASE`.
-    pub(super) fn new(client: &Client, url: Url, (key_name, key): (&str, &str)) -> Result<Rest, Failure> {
+    pub(super) fn new(client: &Client, url: Url, key_name: &str, key: &str) -> Result<Rest, Failure> {
         let database = url.path_segments().map_or(0, |segments| segments.filter(|segment| !segment.is_empty()).count());
         if database == 0 {
             return Err(Failure::Misconfigured(
                 "the URL must end with the name of Tryton's database: https://HOST/DATABASE".to_owned(),
             ));
         }
-        let key = bearer_key((key_name, key), "Tryton")?;
+        let key = bearer_key(key_name, key, "Tryton")?;
         let key_name = key_name.to_owned();
         Ok(Rest { client: client.clone(), base: url, key, key_name, context: Vec::new(), now: None })
     }
@@ -133,7 +133,8 @@ impl Rest {
     /// Updates a record, with the same failures as [`Rest::create`].
     pub(super) async fn update(
         &self,
-        (model, id): (&str, i64),
+        model: &str,
+        id: i64,
         values: &Json,
         fields: Fields<'_>,
     ) -> Result<Reply, Failure> {
@@ -141,12 +142,7 @@ impl Rest {
     }
 
     /// Presses a record's button, with the same failures as [`Rest::create`].
-    pub(super) async fn press(
-        &self,
-        (model, id): (&str, i64),
-        button: &str,
-        fields: Fields<'_>,
-    ) -> Result<Reply, Failure> {
+    pub(super) async fn press(&self, model: &str, id: i64, button: &str, fields: Fields<'_>) -> Result<Reply, Failure> {
         let url = self.url(&[model, &id.to_string(), button], fields)?;
         as_record(self.send(Request::new("POST", url), &Json::Object(Vec::new())).await?)
     }

@@ -28,8 +28,8 @@ impl Session<'_> {
         let warehouses = list(self.warehouses().await?.into_iter().map(integer));
         // In the order in which goods pass: what advances in between counts twice, which errs low.
         let mut claimed = HashMap::new();
-        self.add_claims(&mut claimed, (LINE, "quantity"), &self.lines_without_moves()).await?;
-        self.add_claims(&mut claimed, (MOVE, "internal_quantity"), &open_moves(&warehouses)).await?;
+        self.add_claims(&mut claimed, LINE, "quantity", &self.lines_without_moves()).await?;
+        self.add_claims(&mut claimed, MOVE, "internal_quantity", &open_moves(&warehouses)).await?;
 
         let rest = self.rest.with("locations", warehouses).with("with_childs", Json::Bool(true));
         let domain = [condition("code", "!=", Json::Null)];
@@ -37,7 +37,7 @@ impl Session<'_> {
         let mut figures = Figures::new();
         let mut after = Some(0);
         while let Some(last) = after {
-            let (rows, next) = page(&rest, ("product.product", &domain), &fields, last).await?;
+            let (rows, next) = page(&rest, "product.product", &domain, &fields, last).await?;
             for row in &rows {
                 let claimed = id(row, &["id"]).and_then(|id| claimed.get(&id)).copied().unwrap_or_default();
                 let (sku, figure) = row.text("code").zip(figure(row, claimed)).ok_or_else(unreadable)?;
@@ -84,12 +84,13 @@ impl Session<'_> {
     async fn add_claims(
         &self,
         claimed: &mut HashMap<i64, Decimal>,
-        (model, field): (&str, &str),
+        model: &str,
+        field: &str,
         domain: &[Json],
     ) -> Result<(), Failure> {
         let mut after = Some(0);
         while let Some(last) = after {
-            let (rows, next) = page(&self.rest, (model, domain), &["product.id", field], last).await?;
+            let (rows, next) = page(&self.rest, model, domain, &["product.id", field], last).await?;
             for row in &rows {
                 let (product, qty) = id(row, &["product", "id"]).zip(quantity(row, field)).ok_or_else(unreadable)?;
                 *claimed.entry(product).or_default() += qty;
@@ -111,7 +112,8 @@ fn open_moves(warehouses: &Json) -> Vec<Json> {
 /// The records after an id, and the id after which the next page begins if there is one.
 async fn page(
     rest: &Rest,
-    (model, domain): (&str, &[Json]),
+    model: &str,
+    domain: &[Json],
     fields: Fields<'_>,
     after: i64,
 ) -> Result<(Vec<Json>, Option<i64>), Failure> {

@@ -26,7 +26,9 @@ impl ApiKey {
     pub(super) async fn send(
         &self,
         client: &Client,
-        (method, mut url, json): (&str, Url, Option<String>),
+        method: &str,
+        mut url: Url,
+        json: Option<String>,
         max_response: usize,
     ) -> Result<Response, Failure> {
         let ApiKey { key, secret } = self;

@@ -55,8 +55,8 @@ impl RestClient {
     /// Sends a GET, or a POST if there is a body.
     async fn send(&self, path: &str, json: Option<String>) -> Result<(Url, Response), ShopError> {
         let url = self.client.check(&format!("{}{path}", self.home)).map_err(|failure| transport_error(&failure))?;
-        let request = (if json.is_some() { "POST" } else { "GET" }, url.clone(), json);
-        let response = self.key.send(&self.client, request, MAX_RESPONSE).await;
+        let method = if json.is_some() { "POST" } else { "GET" };
+        let response = self.key.send(&self.client, method, url.clone(), json, MAX_RESPONSE).await;
         Ok((url, response.map_err(|failure| transport_error(&failure))?))
     }
 

@@ -172,7 +172,7 @@ impl Notifier {
             url.query_pairs_mut().append_pair("_method", method);
         }
         let body = body.as_ref().map(Value::to_string);
-        let mut response = self.key.send(&self.client, (sent_as, url.clone(), body.clone()), MAX_RESPONSE).await?;
+        let mut response = self.key.send(&self.client, sent_as, url.clone(), body.clone(), MAX_RESPONSE).await?;
         if matches!(response.status, 400 | 404) && response.body.contains(api::NO_ORDER) && path != api::ANY {
             // A shop whose database is failing says of every order that it does not exist.
             let any_order = Box::pin(self.get(api::ANY, now));
@@ -181,7 +181,7 @@ impl Notifier {
                 return Err(Failure::Unavailable { detail, retry_after: None });
             }
             // It may have recovered between the two requests.
-            response = self.key.send(&self.client, (sent_as, url, body), MAX_RESPONSE).await?;
+            response = self.key.send(&self.client, sent_as, url, body, MAX_RESPONSE).await?;
         }
         let detail =
             || format!("the shop returned {} '{}'", response.status, shortened(&api::error_message(&response.body)));

@@ -116,7 +116,7 @@ impl AccessLogEntry {
                 metrics.count_replay(remaining, ttl);
             }
         }
-        describe_span(&mut self.span, (self.method, route, status), notes.tenant.as_deref(), outcome);
+        describe_span(&mut self.span, self.method, route, status, notes.tenant.as_deref(), outcome);
         log::log!(
             target: ACCESS_LOG,
             self.level,
@@ -137,7 +137,9 @@ impl AccessLogEntry {
 /// Follows the semantic conventions for HTTP servers, but omits the path, which may be a secret.
 fn describe_span(
     span: &mut Span,
-    (method, route, status): (&str, &str, u16),
+    method: &str,
+    route: &str,
+    status: u16,
     tenant: Option<&str>,
     outcome: Option<CommandOutcome>,
 ) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use super::{LOCK_WAIT, Principal, hash, secret, valid};
+use super::{KeyRow, LOCK_WAIT, Principal, hash, secret, valid};
 use crate::db::schema::{api_keys, desk_sessions};
 use crate::db::{Clock, Db, DbError};
 use crate::on_db;
@@ -42,7 +42,7 @@ pub fn owner(db: &mut Db, token: &str) -> Result<Option<Principal>, DbError> {
         .filter(desk_sessions::token_hash.eq(hash(token)))
         .filter(desk_sessions::expires_at.gt(Clock).and(desk_sessions::expires_at.lt(latest)))
         .filter(valid())
-        .select((api_keys::key_hash, api_keys::tenant_id, api_keys::client_id, api_keys::scopes))
+        .select(KeyRow::as_select())
         .first(conn)
         .optional())?;
     Ok(found.map(Principal::from_row))

@@ -57,7 +57,8 @@ pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Timestamp, Timesta
 pub fn end(
     db: &mut Db,
     erp: &Connection,
-    (since, until): (Timestamp, Timestamp),
+    since: Timestamp,
+    until: Timestamp,
     error: Option<&str>,
 ) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))

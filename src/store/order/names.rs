@@ -69,7 +69,7 @@ diesel::define_sql_function! {
 }
 
 /// Inserts the terms of a new order.
-pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -> Result<(), DbError> {
+pub fn insert(db: &mut Db, tenant_id: &str, order_id: &str, order: &Order) -> Result<(), DbError> {
     let terms: Vec<String> = of(order).into_iter().collect();
     let text = |text: &str| text.to_owned().into_sql::<Text>();
     match db {
@@ -113,18 +113,18 @@ pub fn add<'a>(
 
 /// Replaces the terms of `old` with those of `new`, so that erased personal data is removed here
 /// too. The order must be locked.
-pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, new: &Order) -> Result<(), DbError> {
+pub fn replace(db: &mut Db, tenant_id: &str, order_id: &str, old: &Order, new: &Order) -> Result<(), DbError> {
     // The payment reference stays, because a recorded payment may have it too.
     let mut ended = of(&Order { payment: None, ..old.clone() });
     let new = of(new);
     // Version 0.1 kept the spaces around an address.
     ended.extend(old.customer.iter().filter_map(|customer| Some(customer.email.as_ref()?.to_lowercase())));
-    remove(db, (tenant_id, order_id), ended.difference(&new).cloned().collect())?;
+    remove(db, tenant_id, order_id, ended.difference(&new).cloned().collect())?;
     add(db, tenant_id, new.into_iter().map(|name| (order_id, name)))
 }
 
 /// Deletes terms of a locked order.
-pub fn remove(db: &mut Db, (tenant_id, order_id): (&str, &str), terms: Vec<String>) -> Result<(), DbError> {
+pub fn remove(db: &mut Db, tenant_id: &str, order_id: &str, terms: Vec<String>) -> Result<(), DbError> {
     on_db!(db, conn => Unprepared(diesel::delete(order_names::table
         .filter(order_names::tenant_id.eq(tenant_id))
         .filter(order_names::name.eq_any(terms))

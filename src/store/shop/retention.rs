@@ -70,7 +70,7 @@ pub fn purge(db: &mut Db, tenant_id: &str, now: Timestamp, limit: i64) -> Result
 /// An imported order keeps its row, whose date and identity still reveal stale snapshots and a
 /// reused id.
 fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
-    let is_imported = order::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?.is_some();
+    let is_imported = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?.is_some();
     let row = of_order!(shop_orders, key);
     let dropped = (shop_orders::snapshot.eq(None::<String>), shop_orders::forget_at.eq(None::<Timestamp>));
     on_db!(db, conn => if is_imported {

@@ -61,7 +61,7 @@ pub struct Ending {
 
 /// Enables or resumes a sync, or changes its buffer. The time of the next round stays, because it may be the
 /// end of a lease or of a settle window.
-pub fn enable(db: &mut Db, (tenant_id, channel): (&str, &str), buffer: i32) -> Result<(), DbError> {
+pub fn enable(db: &mut Db, tenant_id: &str, channel: &str, buffer: i32) -> Result<(), DbError> {
     let now = db.now()?;
     let settings = (
         syncs::buffer.eq(buffer),
@@ -80,18 +80,14 @@ pub fn enable(db: &mut Db, (tenant_id, channel): (&str, &str), buffer: i32) -> R
 
 /// Disables a sync. A running round stops before its next write. Returns `false` if it was not
 /// enabled.
-pub(crate) fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, DbError> {
+pub(crate) fn disable(db: &mut Db, tenant_id: &str, channel: &str) -> Result<bool, DbError> {
     let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
     Ok(on_db!(db, conn => diesel::update(row).set(syncs::enabled.eq(false)).execute(conn))? == 1)
 }
 
 /// Pauses an enabled sync since a time, or resumes it. A running round stops before its next write.
 /// Returns `false` if there is no such sync.
-pub fn set_paused(
-    db: &mut Db,
-    (tenant_id, channel): (&str, &str),
-    paused_at: Option<Timestamp>,
-) -> Result<bool, DbError> {
+pub fn set_paused(db: &mut Db, tenant_id: &str, channel: &str, paused_at: Option<Timestamp>) -> Result<bool, DbError> {
     let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
     Ok(on_db!(db, conn => diesel::update(row).set(syncs::paused_at.eq(paused_at)).execute(conn))? == 1)
 }

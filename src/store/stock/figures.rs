@@ -66,7 +66,7 @@ pub fn record(
         let was_pending = pending::sums(db, tenant_id, oldest, None)?;
         let mut confirmed = Vec::new();
         for (sku, on_hand) in figures {
-            let row = NewStock::new((tenant_id, sku), *on_hand, Some(read_at), now);
+            let row = NewStock::new(tenant_id, sku, *on_hand, Some(read_at), now);
             match known.get(sku.as_str()) {
                 None => drop(row.insert(db)?),
                 Some(old) if old.read_at > Some(read_at) => {}

@@ -140,7 +140,7 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts) -> Vec<Actio
                     tracking_number,
                     tracking_url,
                     shipped_at,
-                    items: if part == 1 { items((parcel, later), is_final, lines, &ledger) } else { Vec::new() },
+                    items: if part == 1 { items(parcel, later, is_final, lines, &ledger) } else { Vec::new() },
                     last: Some(is_final && part == count),
                 };
                 ledger.shipments.push(shipment.clone());
@@ -157,12 +157,7 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts) -> Vec<Actio
 
 /// The ordered quantities in a parcel, up to what is unshipped. Complete kits count for the newest
 /// parcel with one of their components, and services for the parcel that finishes the order.
-fn items(
-    (parcel, later): (&Parcel, &[&Parcel]),
-    is_final: bool,
-    lines: &[Line<'_>],
-    ledger: &Ledger,
-) -> Vec<ShippedLine> {
+fn items(parcel: &Parcel, later: &[&Parcel], is_final: bool, lines: &[Line<'_>], ledger: &Ledger) -> Vec<ShippedLine> {
     let item = |(line, sold): &Line<'_>| {
         let (sold, recorded) = ((*sold)?, shipped_of(line, &ledger.shipments));
         let is_in = |parcel: &Parcel| sold.moves.iter().any(|(id, _)| *id == parcel.id);

@@ -115,7 +115,7 @@ impl Job<'_> {
             if facts.ours.is_some() && row.identity.is_none() {
                 row.identity.clone_from(&facts.current.identity);
             }
-            return Box::pin(self.commit(key, (row, is_repeat), facts, raised))
+            return Box::pin(self.commit(key, row, is_repeat, facts, raised))
                 .await
                 .map_err(|error| unavailable(&error));
         }
@@ -195,7 +195,7 @@ impl Job<'_> {
         let identity = row.identity.clone();
         let loaded = self.inbox.read(self.shop, move |db, _| {
             let now = db.now()?;
-            let order = order::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?;
+            let order = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
             let updated_at = order.as_ref().map(|order| order.updated_at);
             let ours = order.map(|order| load_our_order(db, &key, order, identity, now)).transpose()?;
             let issues = issues::of_order(db, &key)?;
@@ -204,7 +204,7 @@ impl Job<'_> {
         });
         let (now, ours, updated_at, issues, next) = loaded.await?;
         if facts.previous.is_none()
-            && row.modified_at.zip(updated_at).is_some_and(|dates| self.is_known_from_before(dates))
+            && row.modified_at.zip(updated_at).is_some_and(|(theirs, ours)| self.is_known_from_before(theirs, ours))
         {
             facts.previous = Some(facts.current.clone());
         }
@@ -216,7 +216,7 @@ impl Job<'_> {
 
     /// Version 0.1 kept nothing of an order after the response TTL, and each poll of a quiet shop
     /// returns its last order. Such a snapshot is no news.
-    fn is_known_from_before(&self, (modified_at, our_updated_at): (Timestamp, Timestamp)) -> bool {
+    fn is_known_from_before(&self, modified_at: Timestamp, our_updated_at: Timestamp) -> bool {
         self.event.source == Source::Poll
             && modified_at + self.inbox.response_ttl <= self.event.received_at
             && modified_at < our_updated_at
@@ -317,7 +317,8 @@ impl Job<'_> {
     async fn commit(
         &self,
         key: OrderKey,
-        (row, is_repeat): (ShopOrder, bool),
+        row: ShopOrder,
+        is_repeat: bool,
         facts: Facts,
         raised: Vec<Issue>,
     ) -> Result<(), DbError> {

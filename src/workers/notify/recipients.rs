@@ -50,7 +50,8 @@ impl Recipient {
 pub fn add(
     db: &mut Db,
     tenant_id: &str,
-    (channel, address): (Channel, &str),
+    channel: Channel,
+    address: &str,
     desk_url: Option<&str>,
 ) -> Result<(), DbError> {
     let key = (recipients::tenant_id.eq(tenant_id), recipients::address.eq(address));

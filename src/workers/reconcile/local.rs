@@ -62,7 +62,8 @@ pub(super) fn count(db: &mut Db, tenant_id: &str, since: db::Timestamp, until: d
 pub(super) fn page(
     db: &mut Db,
     tenant_id: &str,
-    (since, until): (db::Timestamp, db::Timestamp),
+    since: db::Timestamp,
+    until: db::Timestamp,
     after: Option<&Position>,
     limit: i64,
 ) -> Result<Vec<Order>, DbError> {

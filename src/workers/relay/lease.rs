@@ -209,7 +209,7 @@ fn blocked(db: &mut Db, connection: &Connection, candidates: &[Candidate]) -> Re
         return Ok(Vec::new());
     }
     let order_ids: Vec<&str> = followers.iter().map(|follower| follower.order_id.as_str()).collect();
-    let next = ordering::next(db, (&connection.tenant_id, connection.destination), &order_ids)?;
+    let next = ordering::next(db, &connection.tenant_id, connection.destination, &order_ids)?;
     let blocked = followers.into_iter().filter(|follower| !next.contains(&follower.message_id));
     Ok(blocked.map(|follower| follower.message_id.clone()).collect())
 }

@@ -174,7 +174,7 @@ fn forget_keys(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Re
             .select(claims::idempotency_key);
         let free: Vec<String> = load_skip_locked!(&mut *db, free)?;
         let free: Vec<&str> = free.iter().map(String::as_str).collect();
-        forgotten += delete_expired(db, (tenant_id, client_id, command), &free, now)?;
+        forgotten += delete_expired(db, tenant_id, client_id, command, &free, now)?;
     }
     Ok(forgotten)
 }

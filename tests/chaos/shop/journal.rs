@@ -55,7 +55,7 @@ impl Journal {
     }
 
     /// The request got a stored response.
-    pub fn ok(&self, intent: &Intent, client: &str, number: u64, (response, replayed): (&Response, bool)) {
+    pub fn ok(&self, intent: &Intent, client: &str, number: u64, response: &Response, replayed: bool) {
         let line = json!({
             "client": client, "number": number, "status": response.status, "location": response.location,
             "contentType": response.content_type, "response": hash(&response.body), "text": response.body, "replayed": replayed,

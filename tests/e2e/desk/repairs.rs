@@ -16,7 +16,7 @@ use support::world::{TENANT, World, prove};
 pub async fn shop_with_odoo(world: &World, odoo: &FakeOdoo) -> Caller {
     world.restart(&[FAST[0], SECRET]).await;
     let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
-    set(world, &Connection { options: OPTIONS.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+    set(world, &Connection { options: OPTIONS.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
     shop
 }
 

@@ -39,7 +39,7 @@ impl Tenant<'_> {
     }
 
     /// Refunds pieces of the line `a`, and loses the response to one request.
-    async fn refund_pieces(&self, order_id: &str, (id, qty): (&str, u32), lost: &str) {
+    async fn refund_pieces(&self, order_id: &str, id: &str, qty: u32, lost: &str) {
         let amount = format!("{}.{:02}", qty * 1_190 / 100, qty * 1_190 % 100);
         let refund = json!({"orderId": order_id, "externalRefundId": id, "amount": amount, "currency": "EUR",
             "items": [{"lineId": "a", "qty": qty}]});
@@ -196,8 +196,8 @@ on_postgres! {
         let tenant = Tenant::of(&world);
         let mugs = [line("a", "MUG-01", 3)];
         let order_id = tenant.sell("refunded-first", &mugs).await;
-        tenant.refund_pieces(&order_id, ("1", 1), "sale.order/write").await;
-        tenant.refund_pieces(&order_id, ("2", 1), "account.move/load").await;
+        tenant.refund_pieces(&order_id, "1", 1, "sale.order/write").await;
+        tenant.refund_pieces(&order_id, "2", 1, "account.move/load").await;
         assert_eq!(tenant.sale(), "sale 11.90 1");
         tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         tenant.deliver_losing("button_cancel").await;
@@ -209,13 +209,13 @@ on_postgres! {
         let order_id = tenant.sell("invoiced-first", &mugs).await;
         tenant.invoice();
         tenant.ship("invoiced-first", 2, "JD2");
-        tenant.refund_pieces(&order_id, ("3", 2), "sale.order/write").await;
+        tenant.refund_pieces(&order_id, "3", 2, "sale.order/write").await;
         assert_eq!((tenant.sale(), tenant.odoo.lines("invoice_status", "sale_order")), ("sale 23.80".to_owned(), vec!["invoiced".to_owned(); 2]));
 
         // Staff were faster. The credit note does not keep the rest from being cancelled.
         let order_id = tenant.sell("removed-by-staff", &mugs).await;
         tenant.odoo.staff("sale.order.line/write", &json!({"ids": [tenant.odoo.id("sale_order_line")], "vals": {"product_uom_qty": 2}}));
-        tenant.refund_pieces(&order_id, ("4", 1), "account.move/load").await;
+        tenant.refund_pieces(&order_id, "4", 1, "account.move/load").await;
         assert_eq!(tenant.odoo.lines("round(qty_to_invoice)", "sale_order_line").pop().as_deref(), Some("3"));
         tenant.cancel(&order_id).await;
         tenant.deliver().await;
@@ -225,14 +225,14 @@ on_postgres! {
         assert_eq!(["refunded-first", "invoiced-first"].map(|number| fulfilment(&world, number)), ["shipped", "shipped"]);
 
         // The cancelled sale has a credit note, but no invoice that the next one could reverse.
-        tenant.refund_pieces(&order_id, ("5", 2), "account.move/load").await;
+        tenant.refund_pieces(&order_id, "5", 2, "account.move/load").await;
         assert_eq!(tenant.odoo.database.count("account_move WHERE narration::text LIKE '%do not post%'"), 1);
     }
 
     async fn the_withdrawal_of_a_refund_does_not_undo_an_edit_in_silence(world: World) {
         let tenant = Tenant::of(&world);
         let order_id = tenant.sell("1", &[line("a", "MUG-01", 3)]).await;
-        tenant.refund_pieces(&order_id, ("1", 1), "account.move/load").await;
+        tenant.refund_pieces(&order_id, "1", 1, "account.move/load").await;
         tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         tenant.submit::<AmendOrder>(&order_id, &order("1", &[line("a", "MUG-01", 2)], "Bonn")).await;
         tenant.relay.drain(&world).await;
@@ -266,7 +266,7 @@ on_postgres! {
         assert_eq!(state("short").await, is("partly", &[]));
         tenant.press("stock.picking", "action_cancel");
         assert_eq!(state("short").await, is("shipped", &["short_delivery"]));
-        tenant.refund_pieces(&order_id, ("1", 1), "account.move/load").await;
+        tenant.refund_pieces(&order_id, "1", 1, "account.move/load").await;
         assert_eq!(state("short").await, is("shipped", &[]));
 
         tenant.sell("replaced", &[line("a", "MUG-01", 1)]).await;

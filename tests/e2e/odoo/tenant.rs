@@ -144,7 +144,7 @@ fn sale_named(name: &str) -> String {
 
 /// The connection of the tenant.
 pub fn connection(odoo: &Odoo, address: SocketAddr) -> Connection {
-    Connection { options: odoo.options(), ..remote((TENANT, Destination::Erp), "odoo", &format!("http://{address}")) }
+    Connection { options: odoo.options(), ..remote(TENANT, Destination::Erp, "odoo", &format!("http://{address}")) }
 }
 
 /// The secrets of a process that holds Odoo's key.

@@ -25,7 +25,7 @@ const STOP_AT_THE_LINES: &str = "CREATE VIEW endless AS \
 const GO_ON: &str = "DROP TRIGGER stop_here; DROP VIEW endless";
 
 /// The order is a sale, one, whole and confirmed, and everybody knows it.
-async fn is_sold_once(bench: (&World, &Tryton, &ManualRelay, &Caller), (order_id, operation_id): (&str, &str)) {
+async fn is_sold_once(bench: (&World, &Tryton, &ManualRelay, &Caller), order_id: &str, operation_id: &str) {
     let (world, tryton, relay, shop) = bench;
     relay.drain(world).await;
     let done = operation(shop, operation_id).await;
@@ -55,7 +55,7 @@ on_both_databases! {
         for (sales, (request, seen)) in (1..).zip(cases) {
             proxy.lose_response_to(request);
             let (order_id, operation_id) = create(&shop, &order(request)).await;
-            is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;
+            is_sold_once((&world, &tryton, &relay, &shop), &order_id, &operation_id).await;
             assert_eq!(outcomes(&operation(&shop, &operation_id).await), seen, "{request}");
             assert_eq!((proxy.faults(), proxy.posts(SALE), tryton.count("sale_sale")), (sales, sales, sales), "{request}");
         }
@@ -82,7 +82,7 @@ on_both_databases! {
         assert_eq!(tryton.count("sale_sale"), 0, "the transaction went with its process");
         tryton.execute(GO_ON);
         tryton.resume();
-        is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;
+        is_sold_once((&world, &tryton, &relay, &shop), &order_id, &operation_id).await;
         assert_eq!(proxy.posts(SALE), 2);
     }
 
@@ -134,7 +134,7 @@ on_both_databases! {
         // One of them commits, and the other is rejected.
         proxy.until_idle().await;
         assert_eq!(tryton.references(), ["web/1"]);
-        is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;
+        is_sold_once((&world, &tryton, &relay, &shop), &order_id, &operation_id).await;
         assert_eq!(proxy.posts(SALE), 2, "it was found and not sent a third time");
     }
 
@@ -147,6 +147,6 @@ on_both_databases! {
         let waits = operation(&shop, &operation_id).await;
         assert_eq!((&waits["status"], outcomes(&waits)), (&json!("processing"), vec!["not_delivered".to_owned()]));
         tryton.resume();
-        is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;
+        is_sold_once((&world, &tryton, &relay, &shop), &order_id, &operation_id).await;
     }
 }

@@ -110,7 +110,7 @@ on_both_databases! {
     async fn unreadable_connection_does_not_block_other_tenants(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
-        let of = |tenant, kind| remote((tenant, Destination::Erp), kind, &erp.url());
+        let of = |tenant, kind| remote(tenant, Destination::Erp, kind, &erp.url());
         let sick = [
             (Connection { options: "{".to_owned(), ..of("a-options", "webhook") }, "invalid connection options: EOF"),
             (of("b-kind", "fax"), "unknown ERP kind 'fax'; the supported kinds are"),

@@ -16,7 +16,7 @@ use support::tryton::{self, FakeTryton};
 use support::world::{World, on_both_databases};
 
 fn connection(kind: &str, url: &str) -> Connection {
-    remote(("acme", Destination::Erp), kind, url)
+    remote("acme", Destination::Erp, kind, url)
 }
 
 fn gateways() -> Gateways {

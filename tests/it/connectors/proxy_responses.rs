@@ -35,7 +35,7 @@ on_both_databases! {
         let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[WINDOW_IS_OVER]));
         let (forced, late) = ("age: 3600\r\ncache-control: no-store\r\n", "age: 3600\r\n");
         let (url, asked) = cache(vec![(503, "", "Backend fetch failed"), (404, forced, ""), (404, late, ""), (200, "", "")]);
-        set(&world, &remote((TENANT, Destination::Erp), "webhook", &url));
+        set(&world, &remote(TENANT, Destination::Erp, "webhook", &url));
         let (_, operation_id) = create(&shop, "1").await;
         let unknown_since = || world.rows("SELECT unknown_since FROM outbox WHERE state = 'waiting'");
         relay.step().await;

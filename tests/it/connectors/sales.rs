@@ -14,7 +14,7 @@ use support::world::TENANT;
 
 /// The connection of the tests' tenant to an ERP of this kind.
 pub fn connection(kind: &str, url: &str, options: &str) -> Connection {
-    Connection { options: options.to_owned(), ..remote((TENANT, Destination::Erp), kind, url) }
+    Connection { options: options.to_owned(), ..remote(TENANT, Destination::Erp, kind, url) }
 }
 
 /// The gateway of a connection.
@@ -29,7 +29,7 @@ pub fn refund(reference: &str, order: &Value, refund: &Value) -> Outgoing {
     let sent = delivery(MessageType::RefundCreated, reference, order);
     let mut payload: Value = serde_json::from_str(&sent.payload).expect("it is JSON");
     payload["refund"] = refund.clone();
-    Outgoing::new(&sent.message_id, &payload.to_string(), (1, sent.now)).expect("the payload can be read")
+    Outgoing::new(&sent.message_id, &payload.to_string(), 1, sent.now).expect("the payload can be read")
 }
 
 /// A message in its first attempt; `content` is the order or the payment.
@@ -40,7 +40,7 @@ pub fn delivery(message_type: MessageType, reference: &str, content: &Value) -> 
     payload[field] = content.clone();
     let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
     let id = format!("msg_{}_{reference}", message_type.as_str());
-    Outgoing::new(&id, &payload.to_string(), (1, now)).expect("the payload can be read")
+    Outgoing::new(&id, &payload.to_string(), 1, now).expect("the payload can be read")
 }
 
 /// An order of one line without a price.

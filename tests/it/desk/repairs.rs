@@ -54,7 +54,7 @@ fn values<'a>(page: &'a str, name: &str) -> Vec<&'a str> {
 }
 
 fn connect_odoo(world: &World, odoo: &FakeOdoo, options: &str) {
-    set(world, &Connection { options: options.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+    set(world, &Connection { options: options.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
 }
 
 async fn buy(shop: &Caller, number: &str, items: &Value) -> String {

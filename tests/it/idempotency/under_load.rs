@@ -249,7 +249,7 @@ on_both_databases! {
 /// Connects a shop, and builds a signed webhook from it.
 fn webhook(fixture: &Fixture) -> TestRequest {
     let mut db = Db::open(&fixture.state.config.database).expect("the database opens");
-    let woo = shop::new(&mut db, (TENANT, "woo"), "woocommerce", SECRET.0).expect("the shop is valid");
+    let woo = shop::new(&mut db, TENANT, "woo", "woocommerce", SECRET.0).expect("the shop is valid");
     save_shop(&mut db, woo.clone()).expect("the shop is stored");
     let Capture { headers, body } = Capture::signed("coupon.created", &json!({}));
     let request = TestRequest::post().uri(&format!("/v1/shops/{}", woo.path)).set_payload(body);

@@ -14,7 +14,7 @@ use support::world::{TENANT, World, on_both_databases};
 
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
     let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read", "operations:manage"]);
-    set(world, &Connection { options: OPTIONS.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+    set(world, &Connection { options: OPTIONS.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
     shop
 }
 

@@ -40,13 +40,13 @@ impl Behaviour for Slack {
 }
 
 /// Adds a recipient, and returns a notifier that announces problems at once.
-fn notifier(world: &World, recipient: (Channel, &str), hook_url: &str) -> Notifier {
+fn notifier(world: &World, channel: Channel, address: &str, hook_url: &str) -> Notifier {
     let mut config = relay_config(world.database(), &[]);
     let secrets = [support::relay::SECRET, (HOOK, hook_url)];
     config.secrets = secrets.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     config.notify_delay = Duration::ZERO;
     let mut db = Db::open(&config.database).expect("the database opens");
-    recipients::add(&mut db, TENANT, recipient, Some("https://orders.example/desk")).expect("it is stored");
+    recipients::add(&mut db, TENANT, channel, address, Some("https://orders.example/desk")).expect("it is stored");
     Notifier::new(&config, &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"))
 }
 
@@ -61,7 +61,7 @@ on_both_databases! {
         let (erp, smtp, relay) = (FakeErp::start(), FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         connect_mail(&world, TENANT, &smtp);
-        let notifier = notifier(&world, (Channel::Email, "ops@shop.example"), "");
+        let notifier = notifier(&world, Channel::Email, "ops@shop.example", "");
         check_later(&world, &notifier).await;
 
         connect_to(&world, TENANT, "http://127.0.0.1:1/orders", "lookup");
@@ -85,7 +85,7 @@ on_both_databases! {
     async fn issues_are_grouped_rate_limited_and_repeated_after_a_failure(world: World) {
         let (erp, slack, relay) = (FakeErp::start(), Scripted::<Slack>::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
-        let notifier = notifier(&world, (Channel::Webhook, HOOK), &format!("http://{}/hook", slack.address()));
+        let notifier = notifier(&world, Channel::Webhook, HOOK, &format!("http://{}/hook", slack.address()));
         let reject = async |number: &str| {
             erp.script(&[Step::Reject("Jana Novak is blocked")]);
             create(&shop, number).await;

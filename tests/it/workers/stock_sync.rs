@@ -43,7 +43,7 @@ impl<'a> Fixture<'a> {
         erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), in_erp));
         let url = format!("http://{}", store.address());
         let webhooks = Woo::connect_with(world, &["--url", &url, "--api-key-env", KEY.0], &[KEY, FAST[0]]).await;
-        let mut connection = relay::remote((TENANT, Destination::Erp), "odoo", &format!("http://{}/", erp.address()));
+        let mut connection = relay::remote(TENANT, Destination::Erp, "odoo", &format!("http://{}/", erp.address()));
         OPTIONS.clone_into(&mut connection.options);
         relay::set(world, &connection);
         let fixture =

@@ -31,7 +31,7 @@ impl State {
             (Request::List { .. } | Request::Look { .. }, None)
             | (Request::Create { .. }, Some(Observed::InProgress)) => Some(self.clone()),
             (Request::Create { scope, body, identity }, heard) => match self.claims.get(scope) {
-                Some(claim) => self.answer((scope, claim), *body, identity.as_ref(), heard),
+                Some(claim) => self.answer(scope, claim, *body, identity.as_ref(), heard),
                 None => self.execute(scope, *body, identity.as_ref(), heard),
             },
             (Request::List { tenant, identity }, Some(Observed::Orders(ids))) => self.list(tenant, identity, ids),
@@ -76,7 +76,8 @@ impl State {
     /// The key is taken, so the result is a replay or a conflict.
     fn answer(
         &self,
-        (scope, claim): (&Scope, &Claim),
+        scope: &Scope,
+        claim: &Claim,
         body: u8,
         identity: Option<&String>,
         heard: Option<&Observed>,
@@ -92,17 +93,12 @@ impl State {
         }
         match &claim.answer {
             Some((order, text)) => (*order == answer.order && *text == answer.text).then(|| self.clone()),
-            None => self.learn((scope, claim), identity, answer),
+            None => self.learn(scope, claim, identity, answer),
         }
     }
 
     /// The first response was lost, and is seen here for the first time.
-    fn learn(
-        &self,
-        (scope, claim): (&Scope, &Claim),
-        identity: Option<&String>,
-        answer: &StoredResponse,
-    ) -> Option<State> {
+    fn learn(&self, scope: &Scope, claim: &Claim, identity: Option<&String>, answer: &StoredResponse) -> Option<State> {
         if claim.made && self.claims.values().any(|other| other.made && other.names(&answer.order)) {
             return None;
         }

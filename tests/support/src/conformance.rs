@@ -50,7 +50,7 @@ impl Trial<'_> {
             message_type.as_str()
         );
         let id = format!("msg_{name}_{reference}");
-        Outgoing::new(&id, &payload, (1, self.now)).expect("the payload can be read")
+        Outgoing::new(&id, &payload, 1, self.now).expect("the payload can be read")
     }
 
     fn reference(&self, number: u32) -> String {
@@ -141,7 +141,7 @@ pub async fn check_payment_notes(gateway: &dyn Gateway, trial: &Trial<'_>) {
     for (id, reference) in [first, like_it, "", "", first].into_iter().enumerate() {
         let payload = trial.delivery(MessageType::PaymentReceived, 1).payload;
         let payload = payload.replace(r#""pay_1""#, &format!(r#""pay_{id}"{reference}"#));
-        let payment = Outgoing::new(&format!("msg_{id}"), &payload, (1, trial.now)).expect("it can be read");
+        let payment = Outgoing::new(&format!("msg_{id}"), &payload, 1, trial.now).expect("it can be read");
         assert_eq!(gateway.send(&payment).await.expect(trial.kind).before, id == 4, "{}: {id}", trial.kind);
     }
 }
@@ -166,7 +166,7 @@ pub async fn check_payments_after_restore(gateway: &dyn Gateway, trial: &Trial<'
         let payment = json!({"paymentId": format!("pay_{id}"), "amount": "1", "currency": "EUR", "method": method,
             "reference": reference, "paidAt": db::rfc3339(paid_at)});
         let payload = json!({"type": "payment.received", "reference": trial.reference(order), "payment": payment});
-        let message = Outgoing::new(&format!("msg_{id}"), &payload.to_string(), (1, trial.now));
+        let message = Outgoing::new(&format!("msg_{id}"), &payload.to_string(), 1, trial.now);
         match gateway.send(&Outgoing { restored_at, ..message.expect("it can be read") }).await {
             Err(Failure::Conflict(why)) if was_there.is_none() => assert!(why.contains("restore"), "{why}"),
             result => assert_eq!(Some(result.expect(trial.kind).before), was_there, "{}: {id}", trial.kind),

@@ -171,7 +171,7 @@ pub fn connect_to(world: &World, tenant: &str, url: &str, unknown_outcome: &str)
 /// As [`connect_to`], on this database.
 pub fn connect_on(database: &Database, tenant: &str, url: &str, unknown_outcome: &str) {
     let options = format!(r#"{{"unknownOutcome":"{unknown_outcome}"}}"#);
-    set_on(database, &Connection { options, ..remote((tenant, Destination::Erp), "webhook", url) });
+    set_on(database, &Connection { options, ..remote(tenant, Destination::Erp, "webhook", url) });
 }
 
 /// Connects a tenant to the sandbox.
@@ -197,7 +197,7 @@ pub fn shop_without_erp(world: &World) -> Caller {
 }
 
 /// A connection to this URL, with the tests' secret.
-pub fn remote((tenant, channel): (&str, Destination), kind: &str, url: &str) -> Connection {
+pub fn remote(tenant: &str, channel: Destination, kind: &str, url: &str) -> Connection {
     let secret_name = Some(SECRET.0.to_owned());
     Connection { url: Some(url.to_owned()), secret_name, ..Connection::new(tenant, channel, kind) }
 }
@@ -228,7 +228,7 @@ pub fn shop_with(world: &World, erp: &FakeErp, unknown_outcome: &str) -> Caller 
 pub async fn submit<C: Command + Clone>(world: &World, order_id: &str, body: &Value) {
     let config = relay_config(world.database(), &[]);
     let mut db = Db::open(&config.database).expect("the database opens");
-    let client = internal::of_client(&mut db, (TENANT, "web"), &["orders:write", "payments:write"]).expect("a key");
+    let client = internal::of_client(&mut db, TENANT, "web", &["orders:write", "payments:write"]).expect("a key");
     let version = &world.rows(&format!("SELECT version FROM orders WHERE order_id = '{order_id}'"))[0]["version"];
     let request = CommandRequest {
         parameters: vec![("orderId".to_owned(), order_id.to_owned())],

@@ -212,7 +212,7 @@ impl Drop for FakeSmtp {
 /// Connects an existing tenant to a mail server.
 pub fn connect_mail(world: &World, tenant: &str, server: &FakeSmtp) {
     let options = serde_json::json!({"from": FROM, "user": "shop"}).to_string();
-    set(world, &Connection { options, ..remote((tenant, Destination::Mail), "smtp", &server.url()) });
+    set(world, &Connection { options, ..remote(tenant, Destination::Mail, "smtp", &server.url()) });
 }
 
 /// Serves one session (RFC 5321). `None` if either side disconnected.

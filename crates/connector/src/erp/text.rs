@@ -129,7 +129,7 @@ mod tests {
     fn the_payment_note_format_is_stable() {
         let payload = r#"{"type":"payment.received","reference":"web/1","payment":{"paymentId":"pay_1","amount":"53.27","currency":"EUR","method":"card","reference":"pi_1"}}"#;
         let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
-        let delivery = Outgoing::new("msg_1", payload, (1, now)).expect("it can be read");
+        let delivery = Outgoing::new("msg_1", payload, 1, now).expect("it can be read");
         assert_eq!(
             payment(&delivery).expect("it has a payment"),
             "Payment received: 53.27 EUR\nMethod: card\nReference: pi_1\nPayment: pay_1\nMessage: msg_1"

@@ -23,8 +23,7 @@ impl Transport for ToErp {
     type Message = Outgoing;
 
     fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
-        let attempt = (leased.number, leased.leased_at);
-        let message = Outgoing::new(&leased.message_id, &leased.payload, attempt)?;
+        let message = Outgoing::new(&leased.message_id, &leased.payload, leased.number, leased.leased_at)?;
         let settled_at = leased.settled_at(policy.settle_window);
         Ok(Outgoing {
             counted_attempts: leased.counted_attempts,

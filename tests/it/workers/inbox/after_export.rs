@@ -34,7 +34,7 @@ async fn settle(world: &World) {
 fn notified(world: &World) -> FakeErp {
     let (shop, destination) = (FakeErp::start(), Destination::shop(CHANNEL).expect("a channel"));
     let options = r#"{"unknownOutcome":"resend"}"#.to_owned();
-    set(world, &Connection { options, ..remote((TENANT, destination), "webhook", &shop.url()) });
+    set(world, &Connection { options, ..remote(TENANT, destination, "webhook", &shop.url()) });
     shop
 }
 

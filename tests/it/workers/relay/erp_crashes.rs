@@ -14,7 +14,7 @@ const CRASH: Action = Action::RejectWith("Unknown error during import: <class 'I
 const LONG_PAUSES: (&str, &str) = ("ORDERS_RETRY_CAP", "15m");
 
 fn connect(world: &World, odoo: &FakeOdoo) {
-    set(world, &Connection { options: OPTIONS.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+    set(world, &Connection { options: OPTIONS.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
 }
 
 fn shop_with(world: &World, odoo: &FakeOdoo) -> Caller {

@@ -66,7 +66,7 @@ async fn ask(shop: &Caller, key: &str, order_id: &str, template: &str) -> (Strin
 }
 
 /// The status of a message and of its operation.
-async fn stands(shop: &Caller, (message_id, operation_id): (&str, &str)) -> (String, String) {
+async fn stands(shop: &Caller, message_id: &str, operation_id: &str) -> (String, String) {
     let message = shop.get(&format!("/v1/messages/{message_id}")).await.expect(200).json();
     assert_eq!(message["operationId"], operation_id);
     let status = |value: &Value| value["status"].as_str().expect("everything has one").to_owned();

@@ -130,7 +130,7 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "resend");
         let set = |database: &str| {
             let options = json!({"database": database}).to_string();
-            set(&world, &Connection { options, ..remote((TENANT, Destination::Erp), "odoo", &erp.url()) });
+            set(&world, &Connection { options, ..remote(TENANT, Destination::Erp, "odoo", &erp.url()) });
         };
         set("a");
         create(&shop, "1").await;

@@ -131,7 +131,7 @@ on_both_databases! {
     async fn a_sync_without_a_shop_only_reads_the_erp(world: World) {
         let fixture = Fixture::new(&world, 0, 7).await;
         fixture.cli(&["disable"]);
-        stock_syncs::enable(&mut open(&world), (TENANT, ""), 0).expect("the tenant exists");
+        stock_syncs::enable(&mut open(&world), TENANT, "", 0).expect("the tenant exists");
         fixture.round().await;
         assert_eq!(level(&erp_client(&world)).await, ["7", "0", "0", "7"]);
         assert_eq!(fixture.quantity(1), 0);

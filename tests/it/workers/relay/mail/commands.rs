@@ -15,9 +15,9 @@ on_both_databases! {
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         let waiting = operation(&shop, &operation_id).await;
         assert_eq!((&waiting["mail"]["state"], &waiting["erp"]), (&json!("waiting"), &Value::Null));
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("processing".into(), "processing".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("processing".into(), "processing".into()));
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
         let done = operation(&shop, &operation_id).await;
         assert_eq!((outcomes(&done), &done["mail"]["state"]), (vec!["delivered"], &json!("delivered")));
         assert_eq!(done["links"]["message"], format!("/v1/messages/{message_id}"));
@@ -140,11 +140,11 @@ on_both_databases! {
         let order_id = order(&shop, "1").await;
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-cancelled").await;
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("processing".into(), "processing".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("processing".into(), "processing".into()));
         assert_eq!(operation(&shop, &operation_id).await["mail"]["state"], "waiting");
         connect_mail(&world, TENANT, &server);
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
         assert_eq!(server.logins(), [format!("\u{0}shop\u{0}{}", support::relay::SECRET.1)]);
     }
 }

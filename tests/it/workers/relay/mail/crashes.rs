@@ -23,10 +23,10 @@ fn start(world: &World) -> Process {
 }
 
 /// After a crash the lease expires, and the next relay leaves the mail to an operator.
-async fn the_next_relay_dead_letters_it(world: &World, shop: &Caller, names: (&str, &str)) {
+async fn the_next_relay_dead_letters_it(world: &World, shop: &Caller, message_id: &str, operation_id: &str) {
     end_leases(world);
     ManualRelay::new(world, &[]).drain(world).await;
-    assert_eq!(stands(shop, names).await, ("unresolved".into(), "unresolved".into()));
+    assert_eq!(stands(shop, message_id, operation_id).await, ("unresolved".into(), "unresolved".into()));
 }
 
 on_both_databases! {
@@ -39,7 +39,7 @@ on_both_databases! {
         let relay = start(&world);
         server.wait_for_mails(1);
         relay.kill();
-        the_next_relay_dead_letters_it(&world, &shop, (&message_id, &operation_id)).await;
+        the_next_relay_dead_letters_it(&world, &shop, &message_id, &operation_id).await;
         assert_eq!((server.mails().len(), server.conversations()), (1, 1));
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unknown"]);
     }
@@ -54,12 +54,12 @@ on_both_databases! {
         let relay = start(&world);
         until(SOON, "the relay has asked the mail server", || server.conversations() == 1);
         relay.kill();
-        the_next_relay_dead_letters_it(&world, &shop, (&message_id, &operation_id)).await;
+        the_next_relay_dead_letters_it(&world, &shop, &message_id, &operation_id).await;
         assert_eq!((server.mails().len(), server.conversations()), (0, 1));
         let retry = format!("/v1/operations/{operation_id}/retry");
         shop.post(&retry, "r", &json!({})).await.expect(200);
         ManualRelay::new(&world, &[]).drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
         assert_eq!(server.mails().len(), 1);
     }
 
@@ -75,7 +75,7 @@ on_both_databases! {
             assert!(relay.terminate().0.success());
             make_due(&world);
         }
-        the_next_relay_dead_letters_it(&world, &shop, (&message_id, &operation_id)).await;
+        the_next_relay_dead_letters_it(&world, &shop, &message_id, &operation_id).await;
         assert_eq!(outcomes(&operation(&shop, &operation_id).await)[..2], ["not_delivered", "unknown"]);
         assert_eq!(server.mails().len(), 1);
     }
@@ -111,7 +111,7 @@ on_both_databases! {
         let relay = start(&world);
         server.wait_for_mails(2);
         relay.kill();
-        the_next_relay_dead_letters_it(&world, &shop, (&message_id, &operation_id)).await;
+        the_next_relay_dead_letters_it(&world, &shop, &message_id, &operation_id).await;
         assert_eq!((server.mails().len(), server.conversations()), (2, 2));
     }
 }

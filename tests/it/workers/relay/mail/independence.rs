@@ -32,7 +32,7 @@ on_both_databases! {
         assert_eq!(relay.step().await, 1);
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         assert_eq!((relay.step().await, relay.step().await), (1, 0));
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
         assert_eq!((server.mails().len(), erp.requests("POST").len()), (1, 1));
         assert_eq!(order_status(&shop, &order_id).await, "accepted");
     }
@@ -61,16 +61,16 @@ on_both_databases! {
         assert_eq!(order_status(&shop, &order_id).await, "accepted");
         let first = ask(&shop, "m1", &order_id, "order-confirmation").await;
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&first.0, &first.1)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &first.0, &first.1).await, ("sent".into(), "succeeded".into()));
         let second = ask(&shop, "m2", &order_id, "order-confirmation").await;
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&second.0, &second.1)).await, ("unresolved".into(), "unresolved".into()));
+        assert_eq!(stands(&shop, &second.0, &second.1).await, ("unresolved".into(), "unresolved".into()));
         let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200).json();
         let retry = world.rows("SELECT operation_id FROM outbox WHERE kind = 'order.created'")[0]["operation_id"].clone();
         shop.post(&format!("/v1/operations/{}/retry", retry.as_str().expect("an id")), "r", &json!({})).await.expect(200);
         relay.drain(&world).await;
         assert_eq!((&answer["status"], order_status(&shop, &order_id).await), (&json!("cancelling"), json!("cancelled")));
-        assert_eq!(stands(&shop, (&second.0, &second.1)).await, ("unresolved".into(), "unresolved".into()));
+        assert_eq!(stands(&shop, &second.0, &second.1).await, ("unresolved".into(), "unresolved".into()));
     }
 
     async fn withdrawing_an_order_keeps_its_mail(world: World) {
@@ -84,7 +84,7 @@ on_both_databases! {
         assert_eq!(states, [json!({"destination": "erp", "state": "withdrawn"}), json!({"destination": "mail", "state": "waiting"})]);
         support::smtp::connect_mail(&world, TENANT, &server);
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
     }
 
     /// What was to be told of a rejected order is held back until the order is replaced. A mail is
@@ -98,10 +98,10 @@ on_both_databases! {
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         relay.drain(&world).await;
         assert_eq!(order_status(&shop, &order_id).await, "rejected");
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("processing".into(), "processing".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("processing".into(), "processing".into()));
         support::smtp::connect_mail(&world, TENANT, &server);
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
         assert_eq!((order_status(&shop, &order_id).await, erp.requests("POST").len()), (json!("rejected"), 1));
     }
 

@@ -16,7 +16,7 @@ use support::world::{World, on_both_databases};
 fn mailer(url: &str, allow_private: bool) -> Result<Mailer, Failure> {
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
     let options = json!({"from": FROM, "user": "shop"}).to_string();
-    let connection = Connection { options, ..remote(("acme", Destination::Mail), "smtp", url) };
+    let connection = Connection { options, ..remote("acme", Destination::Mail, "smtp", url) };
     Mailers::new(secrets, allow_private).open(&connection)
 }
 
@@ -210,7 +210,7 @@ on_both_databases! {
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         let orders = world.rows("SELECT * FROM orders");
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("failed".into(), "failed".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("failed".into(), "failed".into()));
         let failed = operation(&shop, &operation_id).await;
         assert_eq!((&failed["error"], &failed["mail"]["state"]), (&json!("RefusedByMailServer"), &json!("refused")));
         assert_eq!(failed["mail"]["attempts"][0]["detail"], "the mail server replied 550: no such user");
@@ -225,7 +225,7 @@ on_both_databases! {
         let order_id = order(&shop, "1").await;
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("unresolved".into(), "unresolved".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("unresolved".into(), "unresolved".into()));
         assert_eq!((server.conversations(), server.mails().len()), (3, 0));
     }
 
@@ -242,6 +242,6 @@ on_both_databases! {
         assert_eq!(paused, [json!({"destination": "mail", "pause_reason": "the mail server replied 535: wrong password"})]);
         make_due(&world);
         assert_eq!(relay.step().await, 1);
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
     }
 }

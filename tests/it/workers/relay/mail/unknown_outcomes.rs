@@ -19,7 +19,7 @@ async fn unresolved(world: &World, server: &FakeSmtp, relay: &ManualRelay, step:
     let order_id = order(&shop, "1").await;
     let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
     relay.drain(world).await;
-    assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("unresolved".into(), "unresolved".into()));
+    assert_eq!(stands(&shop, &message_id, &operation_id).await, ("unresolved".into(), "unresolved".into()));
     assert_eq!(server.conversations(), 1, "nothing is sent again by itself");
     (shop, message_id, operation_id)
 }
@@ -32,9 +32,9 @@ on_both_databases! {
         assert_eq!(list["operations"][0]["operationId"], operation_id.as_str());
         decide(&shop, &operation_id, "retry", "r", &json!({})).await.expect(200);
         decide(&shop, &operation_id, "retry", "r", &json!({})).await.expect(200);
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("processing".into(), "processing".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("processing".into(), "processing".into()));
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "delivered"]);
         let mails = server.mails();
         assert_eq!((mails.len(), &mails[0]), (2, &mails[1]), "the mail is the same to the last byte, its Message-ID too");
@@ -47,7 +47,7 @@ on_both_databases! {
         server.script(&[Step::Hang(Phase::Recipient), Step::AcceptThenHang]);
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         relay.drain(&world).await;
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("unresolved".into(), "unresolved".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("unresolved".into(), "unresolved".into()));
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["not_delivered", "unknown"]);
         assert_eq!((server.mails().len(), server.conversations()), (1, 2));
     }
@@ -61,7 +61,7 @@ on_both_databases! {
         decide(&shop, &operation_id, "retry", "r", &json!({})).await.expect(200);
         relay.drain(&world).await;
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unavailable", "not_delivered", "unknown"]);
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("unresolved".into(), "unresolved".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("unresolved".into(), "unresolved".into()));
         assert_eq!((server.mails().len(), server.conversations()), (1, 4));
     }
 
@@ -73,7 +73,7 @@ on_both_databases! {
         assert_eq!(rejected.json()["details"][0]["pointer"], "/erpReference");
         let orders = world.rows("SELECT * FROM orders");
         decide(&shop, &operation_id, "resolve", "d", &json!({"outcome": "delivered"})).await.expect(200);
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("sent".into(), "succeeded".into()));
         assert_eq!(world.rows("SELECT * FROM orders"), orders, "a mail changes no order");
         relay.drain(&world).await;
         assert_eq!(server.conversations(), 1);
@@ -85,7 +85,7 @@ on_both_databases! {
         let orders = world.rows("SELECT * FROM orders");
         let why = json!({"outcome": "abandoned", "reason": "the customer was called"});
         decide(&shop, &operation_id, "resolve", "a", &why).await.expect(200);
-        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("failed".into(), "failed".into()));
+        assert_eq!(stands(&shop, &message_id, &operation_id).await, ("failed".into(), "failed".into()));
         assert_eq!(operation(&shop, &operation_id).await["error"], "Abandoned");
         assert_eq!(world.rows("SELECT * FROM orders"), orders, "a mail changes no order");
     }
