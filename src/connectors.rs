@@ -11,6 +11,7 @@ use connector::{Secrets, Settings};
 pub use smtp::{Email, KINDS, Mailer, Mailers, SANDBOX, SMTP, Sender};
 
 use crate::db::{Db, DbError};
+use crate::id::TenantId;
 use crate::store::connection::{self, Destination};
 
 /// The drivers of all supported ERPs.
@@ -32,7 +33,7 @@ pub fn driver(kind: &str) -> Option<Box<dyn Driver>> {
 }
 
 /// What a tenant's ERP can do with an order after its export. Nothing, if there is no ERP yet.
-pub fn capabilities(db: &mut Db, tenant_id: &str) -> Result<Capabilities, DbError> {
+pub fn capabilities(db: &mut Db, tenant_id: &TenantId) -> Result<Capabilities, DbError> {
     let driver = connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
     Ok(driver.map(|driver| driver.capabilities()).unwrap_or_default())
 }

@@ -17,6 +17,7 @@ pub mod config;
 pub mod connectors;
 pub mod db;
 pub mod desk;
+pub mod id;
 pub mod idempotency;
 pub mod issues;
 pub mod order;

@@ -12,6 +12,7 @@ use order_service::api::{self, search};
 use order_service::app::{self, App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, Pool};
+use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
 use order_service::workers::retention::{self, Cleaner, Due, Step};
@@ -274,7 +275,7 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
         );
     }
     let cleaner = Cleaner::new(Pool::single(&config.database, config.pool_timeout));
-    let mut done: BTreeMap<String, [usize; 3]> = BTreeMap::new();
+    let mut done: BTreeMap<TenantId, [usize; 3]> = BTreeMap::new();
     let swept = actix_web::rt::System::new().block_on(cleaner.run_once(|batch| {
         let [keys, bodies, deliveries] = done.entry(batch.tenant_id.clone()).or_default();
         match batch.step {

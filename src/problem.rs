@@ -4,6 +4,7 @@
 use serde::{Serialize, Serializer};
 
 use crate::body::Violation;
+use crate::id::OrderId;
 
 /// Whether a retry can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -275,7 +276,7 @@ pub struct Problem {
     /// The validation errors, or the fields that differ in a key conflict.
     pub details: Vec<Violation>,
     /// The order concerned, if any.
-    pub order_id: Option<String>,
+    pub order_id: Option<OrderId>,
     /// Related resources.
     pub links: Links,
     /// The `Retry-After` in seconds. Only for codes with [`Retry::SameKey`].
@@ -298,9 +299,9 @@ impl Problem {
 
     /// Creates a problem with an order's id and a link to it.
     #[must_use]
-    pub fn about_order(code: Code, detail: impl Into<String>, order_id: &str) -> Problem {
+    pub fn about_order(code: Code, detail: impl Into<String>, order_id: &OrderId) -> Problem {
         Problem {
-            order_id: Some(order_id.to_owned()),
+            order_id: Some(order_id.clone()),
             links: Links::default().with("order", format!("/v1/orders/{order_id}")),
             ..Problem::new(code, detail)
         }

@@ -11,6 +11,7 @@ use super::annotations::schemas::{SchemaFn, one_of};
 use super::http::error::ApiError;
 use super::http::reader::Reader;
 use crate::db;
+use crate::id::TenantId;
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::shop::{self, Intake, Shop};
 
@@ -33,7 +34,7 @@ use crate::store::shop::{self, Intake, Shop};
 pub async fn list_connections(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("operations:read")?;
     let read =
-        |db: &mut db::Db, tenant_id: &str| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
+        |db: &mut db::Db, tenant_id: &TenantId| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
     let (found, shops) = reader.query(read).await?;
     let of = |destination| found.iter().find(|connection| connection.destination == destination);
     let connections =

@@ -11,6 +11,7 @@ use super::annotations::schemas::{self, SchemaFn, one_of};
 use super::http::error::ApiError;
 use super::http::reader::{Reader, json_response, to_json};
 use crate::db;
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
 use crate::order::history::{self, Event, EventData};
 use crate::problem::{Code, Links};
@@ -41,12 +42,12 @@ use crate::store::shipment::Shipment;
 )]
 pub async fn get_order_history(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("operations:read")?;
-    let find = |db: &mut db::Db, tenant_id: &str, order_id: &str| {
+    let find = |db: &mut db::Db, tenant_id: &TenantId, order_id: &OrderId| {
         let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
         let path = order_path(order_id);
         Ok(Some(to_json(&HistoryView {
             links: Links::default().with("self", format!("{path}/history")).with("order", path),
-            order_id: order_id.to_owned(),
+            order_id: order_id.to_string(),
             events: events.into_iter().map(EventView::from).collect(),
         })))
     };

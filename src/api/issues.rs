@@ -22,6 +22,7 @@ use super::state::AppState;
 use crate::commands::resolve_issue::ResolveIssue;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
 use crate::issues::dead_letters::{DeadLetter, Reason};
 use crate::issues::{self, ShopIssues};
@@ -207,12 +208,12 @@ struct Page {
     deliveries: Vec<ShopEventView>,
 }
 
-fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbError> {
+fn read_page(db: &mut Db, tenant_id: &TenantId, query: &Query) -> Result<Page, DbError> {
     let cursor = query.cursor();
     let after = cursor.as_ref().map(|cursor| (cursor.created_at, cursor.id.as_str()));
     let mut entries = issues::list(db, tenant_id, after, query.limit() + 1)?;
     let (messages, _) = issues::split(entries.clone());
-    let ids: Vec<&str> = messages.iter().map(|message| message.order_id.as_str()).collect();
+    let ids: Vec<&OrderId> = messages.iter().map(|message| &message.order_id).collect();
     let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
     let names = names(db, tenant_id, &ids[..fit])?;
     let limit = i64::try_from(fit).ok().filter(|_| fit < ids.len()).unwrap_or(query.limit());
@@ -234,7 +235,7 @@ fn view_shop_event(entry: ShopIssues) -> ShopEventView {
         delivery_id: entry.issue_id,
         channel: entry.channel,
         external_order_id: entry.external_order_id,
-        order_id: entry.order_id,
+        order_id: entry.order_id.map(String::from),
         external_order_number: entry.summary.number,
         customer: entry.summary.customer,
         amount: entry.summary.amount,
@@ -246,9 +247,9 @@ fn view_shop_event(entry: ShopIssues) -> ShopEventView {
 type Names = (String, Option<String>);
 
 /// Loads the [`Names`] of orders, by order id.
-fn names(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Names>, DbError> {
+fn names(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<HashMap<OrderId, Names>, DbError> {
     let excerpt = excerpt(db);
-    let found: Vec<(String, String, String)> = on_db!(db, conn => Unprepared(orders::table
+    let found: Vec<(OrderId, String, String)> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .select((orders::order_id, orders::reference, excerpt)))
@@ -259,7 +260,7 @@ fn names(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, N
     named.collect()
 }
 
-fn view(names: &HashMap<String, Names>, dead_letter: DeadLetter) -> View {
+fn view(names: &HashMap<OrderId, Names>, dead_letter: DeadLetter) -> View {
     let (reference, external_order_number) = names.get(&dead_letter.order_id).cloned().unwrap_or_default();
     let links = Links::default()
         .with("operation", operation_path(&dead_letter.operation_id))
@@ -268,7 +269,7 @@ fn view(names: &HashMap<String, Names>, dead_letter: DeadLetter) -> View {
         since: db::rfc3339(dead_letter.since),
         reason: dead_letter.reason.as_str(),
         code: dead_letter.code().as_str(),
-        order_id: dead_letter.order_id,
+        order_id: dead_letter.order_id.into(),
         reference,
         external_order_number,
         operation_id: dead_letter.operation_id,

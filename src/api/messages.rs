@@ -80,7 +80,7 @@ pub async fn get_message(reader: Reader) -> Result<HttpResponse, ApiError> {
             .with("operation", operation_path(&message.operation_id)),
         message_id: message.message_id,
         status: message.status.as_str(),
-        order_id: message.order_id,
+        order_id: message.order_id.into(),
         template: message.template,
         locale: message.locale,
         operation_id: message.operation_id,

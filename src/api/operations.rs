@@ -30,6 +30,7 @@ use crate::commands::retry_operation::RetryOperation;
 use crate::commands::send_message::message_path;
 use crate::db::schema::operations;
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::claim;
 use crate::idempotency::operation::{Status, retained};
 use crate::idempotency::response::operation_path;
@@ -341,7 +342,7 @@ struct Row {
     command: String,
     status: Status,
     error: Option<String>,
-    order_id: Option<String>,
+    order_id: Option<OrderId>,
     created_at: db::Timestamp,
     updated_at: db::Timestamp,
     completed_at: Option<db::Timestamp>,
@@ -369,7 +370,7 @@ impl Row {
             operation_id: self.operation_id,
             command: self.command,
             status: self.status.as_str(),
-            order_id: self.order_id,
+            order_id: self.order_id.map(String::from),
             created_at: db::rfc3339(self.created_at),
             updated_at: db::rfc3339(self.updated_at),
             completed_at: self.completed_at.map(db::rfc3339),
@@ -392,7 +393,7 @@ async fn load(reader: &Reader) -> Result<(Row, Option<Delivery>), ApiError> {
     Err(Problem::new(Code::OperationNotFound, NOT_FOUND).into())
 }
 
-fn find(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<(Row, Option<Delivery>)>, DbError> {
+fn find(db: &mut Db, tenant_id: &TenantId, operation_id: &str) -> Result<Option<(Row, Option<Delivery>)>, DbError> {
     db.snapshot(|db| {
         let row = on_db!(&mut *db, conn => operations::table
             .find((tenant_id, operation_id))
@@ -407,7 +408,7 @@ fn find(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<(Row,
 
 fn read_page(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     client_id: Option<&str>,
     operation_id: Option<&str>,
     query: &Query,
@@ -459,7 +460,7 @@ fn by_time() -> diesel::dsl::GtEq<operations::created_at, db::Timestamp> {
 }
 
 /// The ids of the unresolved operations, if there are fewer than [`SELECTIVE_LIMIT`].
-fn unresolved_ids(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, DbError> {
+fn unresolved_ids(db: &mut Db, tenant_id: &TenantId) -> Result<Option<Vec<String>>, DbError> {
     let found = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
@@ -471,7 +472,7 @@ fn unresolved_ids(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, D
 }
 
 /// The row at which an unindexed search stops scanning, or `None` if the list ends before it.
-fn scan_limit(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Cursor>, DbError> {
+fn scan_limit(db: &mut Db, tenant_id: &TenantId, query: &Query) -> Result<Option<Cursor>, DbError> {
     let created_at = operations::created_at;
     let id = operations::operation_id;
     let found = on_db!(db, conn => {

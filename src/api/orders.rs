@@ -35,6 +35,7 @@ use crate::commands::create_order::CreateOrder;
 use crate::commands::put_order::PutOrder;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
 use crate::on_db;
@@ -389,7 +390,7 @@ impl_schema!(Page, "OrderPage", |schemas| {
 #[derive(Debug, Queryable, Selectable)]
 #[diesel(table_name = orders)]
 struct Row {
-    order_id: String,
+    order_id: OrderId,
     operation_id: String,
     status: Status,
     erp_reference: Option<String>,
@@ -420,7 +421,7 @@ impl Row {
             links: Links::default()
                 .with("self", order_path(&self.order_id))
                 .with("operation", operation_path(&self.operation_id)),
-            order_id: self.order_id,
+            order_id: self.order_id.into(),
             status: self.status.as_str(),
             erp_reference: self.erp_reference,
             paid_amount: self.paid_amount,
@@ -452,7 +453,7 @@ fn is_cached(request: &HttpRequest, etag: &EntityTag) -> bool {
 }
 
 /// Loads an order as its version and its response body.
-fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, String)>, DbError> {
+fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<(i64, String)>, DbError> {
     db.snapshot(|db| {
         let row: Option<Row> = on_db!(&mut *db, conn => orders::table
             .find((tenant_id, order_id))
@@ -471,14 +472,14 @@ fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, Str
 }
 
 /// Loads the shipments of `orders`, skipping the orders that have none.
-fn load_shipments(db: &mut Db, tenant_id: &str, orders: &[Row]) -> Result<Vec<ShipmentRow>, DbError> {
+fn load_shipments(db: &mut Db, tenant_id: &TenantId, orders: &[Row]) -> Result<Vec<ShipmentRow>, DbError> {
     let orders = orders.iter().filter(|order| order.fulfilment != Fulfilment::Open);
-    let order_ids: Vec<&str> = orders.map(|order| order.order_id.as_str()).collect();
+    let order_ids: Vec<&OrderId> = orders.map(|order| &order.order_id).collect();
     shipment::of_orders(db, tenant_id, &order_ids)
 }
 
 /// Loads orders as list entries, newest first.
-fn entries(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<OrderView>, DbError> {
+fn entries(db: &mut Db, tenant_id: &TenantId, ids: &[OrderId]) -> Result<Vec<OrderView>, DbError> {
     let rows: Vec<Row> = on_db!(&mut *db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))

@@ -101,7 +101,7 @@ fn probe(db: &mut Db) -> Result<bool, DbError> {
     if !matches!(db, Db::Citus(_)) {
         db.transaction(db::LOCK_WAIT, |db| {
             touch_tables(db)?;
-            claim::claim_and_release(db, "")
+            claim::claim_and_release(db, &"".into())
         })?;
     }
     Ok(true)

@@ -121,7 +121,7 @@ pub async fn get_reservation(reader: Reader) -> Result<HttpResponse, ApiError> {
         reservation_id: reservation.reservation_id,
         status: reservation.state.name(),
         items: items.collect(),
-        order_id: reservation.order_id,
+        order_id: reservation.order_id.map(String::from),
         expires_at: reservation.expires_at.map(db::rfc3339),
         operation_id: reservation.operation_id,
         created_at: db::rfc3339(reservation.created_at),

@@ -7,6 +7,7 @@ use diesel::sql_types::{BigInt, Bool, Text};
 use crate::commands::SPECS;
 use crate::db::schema::{clients, operations, orders};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::claim;
 use crate::idempotency::operation::retained;
 use crate::store::order::{self, Status, names};
@@ -26,7 +27,7 @@ pub enum Keys<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     /// The order id is one of these.
-    pub ids: Option<Vec<String>>,
+    pub ids: Option<Vec<OrderId>>,
     /// The order status.
     pub status: Option<Status>,
     /// The sales channel. An empty string selects orders without one.
@@ -49,7 +50,7 @@ pub struct Filter {
 #[derive(Clone, Debug, Default)]
 pub struct Page {
     /// The order ids, newest first.
-    pub ids: Vec<String>,
+    pub ids: Vec<OrderId>,
     /// The cursor of the next page, or `None` on the last.
     pub next: Option<Cursor>,
 }
@@ -66,7 +67,7 @@ pub(crate) const MAX_SCANNED_ROWS: i64 = 50_000;
 pub(crate) const SELECTIVE_LIMIT: i64 = 2_000;
 
 /// The result of a query limited to [`SELECTIVE_LIMIT`] rows, or `None` if it reached that limit.
-pub(crate) fn if_selective(ids: Vec<String>) -> Option<Vec<String>> {
+pub(crate) fn if_selective<Id>(ids: Vec<Id>) -> Option<Vec<Id>> {
     i64::try_from(ids.len()).is_ok_and(|count| count < SELECTIVE_LIMIT).then_some(ids)
 }
 
@@ -75,7 +76,7 @@ pub(crate) fn if_selective(ids: Vec<String>) -> Option<Vec<String>> {
 const CHANGED: &str = "orders.version > 1 AND orders.updated_at < '9999-12-31'";
 
 /// The next page of at most `limit` orders.
-pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result<Page, DbError> {
+pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> Result<Page, DbError> {
     let channel = filter.channel.as_deref().unwrap_or_default();
     let of_shop =
         filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, channel, id)).transpose()?;
@@ -89,7 +90,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
          AND shipments.tenant_id = ",
     );
     let bytes = bytes.bind::<Text, _>(tenant_id).sql(") END");
-    let mut found: Vec<(String, db::Timestamp, i64)> = on_db!(db, conn => {
+    let mut found: Vec<(OrderId, db::Timestamp, i64)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
             .select((orders::order_id, orders::created_at, bytes))
@@ -124,7 +125,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
         Unprepared(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
     })?;
     let mut bytes = 0;
-    let fits = |(_, _, length): &&(String, db::Timestamp, i64)| {
+    let fits = |(_, _, length): &&(OrderId, db::Timestamp, i64)| {
         let is_first = bytes == 0;
         bytes += usize::try_from(*length).unwrap_or_default();
         is_first || bytes <= PAGE_BYTES
@@ -132,13 +133,13 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
     let fitting = i64::try_from(found.iter().take_while(fits).count()).unwrap_or(i64::MAX);
     let next = Cursor::cut(&mut found, limit.min(fitting), |(id, created_at, _)| Cursor {
         created_at: *created_at,
-        id: id.clone(),
+        id: id.to_string(),
     });
     Ok(Page { ids: found.into_iter().map(|(id, ..)| id).collect(), next: next.or(end) })
 }
 
 /// The ids of the orders updated at or after `since`, if there are fewer than [`SELECTIVE_LIMIT`].
-fn changed_ids(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Option<Vec<String>>, DbError> {
+fn changed_ids(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Option<Vec<OrderId>>, DbError> {
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(CHANGED))
@@ -151,7 +152,12 @@ fn changed_ids(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Opt
 }
 
 /// The row at which a status filter stops scanning, or `None` if the list ends before it.
-fn scan_limit(db: &mut Db, tenant_id: &str, status: Status, after: Option<&Cursor>) -> Result<Option<Cursor>, DbError> {
+fn scan_limit(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    status: Status,
+    after: Option<&Cursor>,
+) -> Result<Option<Cursor>, DbError> {
     let found: Option<(db::Timestamp, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
@@ -174,7 +180,7 @@ fn partial_index_predicate(status: Status) -> &'static str {
 /// in any system, the customer's id, email address, full name, surname or company, a SKU, a
 /// tracking number, a payment reference, an operation id or an idempotency key. Case matters only
 /// in a key. At most the newest 1,000 matches of each kind are returned.
-pub fn orders(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
+pub fn orders(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) -> Result<Vec<OrderId>, DbError> {
     let mut found = names::find(db, tenant_id, term)?;
     found.extend(of_operations(db, tenant_id, term, keys)?);
     found.sort_unstable();
@@ -184,7 +190,7 @@ pub fn orders(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Resul
 
 /// Matches `term` as an operation id or an idempotency key. An operation id is derived from the
 /// client, command and key, so trying every client and command avoids an index on keys.
-fn of_operations(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
+fn of_operations(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) -> Result<Vec<OrderId>, DbError> {
     let clients = match keys {
         Keys::OfClient(client_id) => vec![client_id.to_owned()],
         Keys::OfTenant => on_db!(&mut *db, conn => clients::table
@@ -197,7 +203,7 @@ fn of_operations(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Re
     };
     let mut operation_ids: Vec<String> = clients.iter().flat_map(of_key).collect();
     operation_ids.push(term.to_owned());
-    let found: Vec<Option<String>> = on_db!(db, conn => Unprepared(operations::table
+    let found: Vec<Option<OrderId>> = on_db!(db, conn => Unprepared(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::operation_id.eq_any(operation_ids))
         .filter(operations::client_id.eq_any(clients))
@@ -212,11 +218,11 @@ const REINDEX_BATCH: i64 = 100;
 
 /// Adds the search terms that a tenant's orders lack, because an earlier version stored them.
 /// Returns the number of orders. It is idempotent, and safe while the service runs.
-pub fn reindex(db: &mut Db, tenant_id: &str) -> Result<usize, DbError> {
-    let mut after = String::new();
+pub fn reindex(db: &mut Db, tenant_id: &TenantId) -> Result<usize, DbError> {
+    let mut after = OrderId::default();
     let mut count = 0;
     loop {
-        let ids: Vec<String> = on_db!(&mut *db, conn => orders::table
+        let ids: Vec<OrderId> = on_db!(&mut *db, conn => orders::table
             .filter(orders::tenant_id.eq(tenant_id))
             .filter(orders::order_id.gt(&after))
             .order(orders::order_id)
@@ -224,14 +230,14 @@ pub fn reindex(db: &mut Db, tenant_id: &str) -> Result<usize, DbError> {
             .limit(REINDEX_BATCH)
             .load(conn))?;
         let Some(last) = ids.last() else { return Ok(count) };
-        let batch: Vec<&str> = ids.iter().map(String::as_str).collect();
+        let batch: Vec<&OrderId> = ids.iter().collect();
         db.transaction(db::LOCK_WAIT, |db| reindex_batch(db, tenant_id, &batch))?;
         after.clone_from(last);
         count += ids.len();
     }
 }
 
-fn reindex_batch(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<(), DbError> {
+fn reindex_batch(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<(), DbError> {
     // Without the lock, this could restore a name that `erase` is removing.
     let rows = order::lock_all(db, tenant_id, order_ids)?;
     let mut terms = Vec::new();
@@ -239,7 +245,7 @@ fn reindex_batch(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<(),
         let content = names::of(&order::whole(db, tenant_id, row)?);
         let payments = payment::of_order(db, tenant_id, &row.order_id)?.into_iter().filter_map(|paid| paid.reference);
         let values = content.into_iter().chain(payments).chain(row.erp_reference.clone());
-        terms.extend(values.map(|value| (row.order_id.as_str(), value)));
+        terms.extend(values.map(|value| (&row.order_id, value)));
     }
     names::add(db, tenant_id, terms)?;
     let shipments = shipment::of_orders(db, tenant_id, order_ids)?;

@@ -11,6 +11,7 @@ use super::watch::Watch;
 use crate::commands::Service;
 use crate::config::Config;
 use crate::db::{Db, DbError, OpenError, Pools};
+use crate::id::TenantId;
 use crate::store::api_key::last_use::UsedKeys;
 use crate::store::shop::Missed;
 
@@ -64,11 +65,11 @@ impl AppState {
     /// the tenant id.
     pub async fn read<T: Send + 'static>(
         &self,
-        tenant_id: &str,
-        query: impl FnOnce(&mut Db, &str) -> Result<T, DbError> + Send + 'static,
+        tenant_id: &TenantId,
+        query: impl FnOnce(&mut Db, &TenantId) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
         let _slot = self.service.limits.of(tenant_id).database_slot().await?;
-        let tenant_id = tenant_id.to_owned();
+        let tenant_id = tenant_id.clone();
         self.pools.reads.run(move |db| query(db, &tenant_id)).await
     }
 }

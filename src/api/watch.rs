@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::db::schema::operations;
 use crate::db::{self, Db, DbError, Pool};
+use crate::id::TenantId;
 use crate::on_db;
 
 /// The polling interval while any client waits.
@@ -23,7 +24,7 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 const BATCH: usize = 500;
 
 /// A tenant id and an operation id.
-type OperationKey = (String, String);
+type OperationKey = (TenantId, String);
 
 /// The operations that clients are waiting for, with their last known `updated_at`.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +37,7 @@ pub struct Watch {
 impl Watch {
     /// Returns once the operation's `updated_at` differs from `seen`, or at shutdown. The caller
     /// must apply a timeout.
-    pub async fn changed(&self, tenant_id: &str, operation_id: &str, seen: db::Timestamp) {
+    pub async fn changed(&self, tenant_id: &TenantId, operation_id: &str, seen: db::Timestamp) {
         let mut updates = self.subscribe(tenant_id, operation_id);
         let mut shutdown = self.shutdown.subscribe();
         // The senders live as long as `self`, so `wait_for` cannot fail.
@@ -51,9 +52,9 @@ impl Watch {
         self.shutdown.send_replace(true);
     }
 
-    fn subscribe(&self, tenant_id: &str, operation_id: &str) -> watch::Receiver<Option<db::Timestamp>> {
+    fn subscribe(&self, tenant_id: &TenantId, operation_id: &str) -> watch::Receiver<Option<db::Timestamp>> {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
-        let name = (tenant_id.to_owned(), operation_id.to_owned());
+        let name = (tenant_id.clone(), operation_id.to_owned());
         watched.entry(name).or_insert_with(|| watch::Sender::new(None)).subscribe()
     }
 
@@ -68,7 +69,7 @@ impl Watch {
 
     /// Reads the watched operations once, and wakes the clients of those that changed.
     async fn poll_once(&self, pool: &Pool) {
-        let poll_tenant = async |(tenant_id, operation_ids): (String, Vec<String>)| {
+        let poll_tenant = async |(tenant_id, operation_ids): (TenantId, Vec<String>)| {
             for batch in operation_ids.chunks(BATCH) {
                 let tenant = tenant_id.clone();
                 let batch = batch.to_vec();
@@ -86,20 +87,20 @@ impl Watch {
     }
 
     /// Drops the operations without waiting clients, and groups the rest by tenant.
-    fn still_watched(&self) -> HashMap<String, Vec<String>> {
+    fn still_watched(&self) -> HashMap<TenantId, Vec<String>> {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         watched.retain(|_, sender| sender.receiver_count() > 0);
-        let mut by_tenant: HashMap<String, Vec<String>> = HashMap::new();
+        let mut by_tenant: HashMap<TenantId, Vec<String>> = HashMap::new();
         for (tenant_id, operation_id) in watched.keys() {
             by_tenant.entry(tenant_id.clone()).or_default().push(operation_id.clone());
         }
         by_tenant
     }
 
-    fn notify(&self, tenant_id: &str, changes: Vec<(String, db::Timestamp)>) {
+    fn notify(&self, tenant_id: &TenantId, changes: Vec<(String, db::Timestamp)>) {
         let watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         for (operation_id, updated_at) in changes {
-            if let Some(sender) = watched.get(&(tenant_id.to_owned(), operation_id)) {
+            if let Some(sender) = watched.get(&(tenant_id.clone(), operation_id)) {
                 sender.send_if_modified(|known| known.replace(updated_at) != Some(updated_at));
             }
         }
@@ -108,7 +109,7 @@ impl Watch {
 
 fn last_changes(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     operation_ids: &[String],
 ) -> Result<Vec<(String, db::Timestamp)>, DbError> {
     let changes = on_db!(db, conn => operations::table

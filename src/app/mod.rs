@@ -19,6 +19,7 @@ use crate::api::{self, AppState, Readiness};
 use crate::config::{self, Config, CorsOrigins};
 use crate::connectors::{self, Failure, Gateway, Gateways, Mailers, sandbox};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
+use crate::id::TenantId;
 use crate::store::api_key::{self, KeyError, SCOPES, last_use};
 use crate::store::connection::{Connection, Destination, NO_ERP};
 use crate::telemetry::metrics::{Metrics, PoolConnections};
@@ -194,10 +195,10 @@ impl App {
 }
 
 /// Delivers the messages of one queue until none is due.
-pub async fn deliver(config: &Config, tenant_id: &str, destination: Destination) -> Result<(), db::DbError> {
+pub async fn deliver(config: &Config, tenant_id: &TenantId, destination: Destination) -> Result<(), db::DbError> {
     let pool = Pool::single(&config.database, config.pool_timeout);
     let relay = Relay::new(config, pool, Arc::new(Metrics::new(PoolConnections::default)));
-    Arc::new(relay).serve(&outbox::Queue { tenant_id: tenant_id.to_owned(), destination }).await
+    Arc::new(relay).serve(&outbox::Queue { tenant_id: tenant_id.clone(), destination }).await
 }
 
 /// The options that an operator still has to choose for a connection, one line each.
@@ -374,7 +375,7 @@ fn cors(origins: &CorsOrigins) -> Cors {
     }
 }
 
-const DEMO_TENANT: &str = "demo";
+const DEMO_TENANT: &TenantId = &TenantId::from_static("demo");
 
 /// The lifetime of the demo's API keys. It is limited because they are printed, and may be logged.
 const DEMO_KEY_LIFETIME: Duration = Duration::from_hours(30 * 24);

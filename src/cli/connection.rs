@@ -2,6 +2,7 @@
 
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::db::{self, Db};
+use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::store::connection::{self, Connection, Destination, NO_ERP};
 use order_service::workers::relay;
@@ -78,7 +79,7 @@ pub(super) fn reject_unsupported(kind: &str, mut options: Vec<String>) -> Result
 }
 
 /// Contacts the remote system of a connection and reports any problem.
-pub(super) fn check(config: &Config, db: &mut Db, tenant: &str, destination: Destination) -> Result<(), CliError> {
+pub(super) fn check(config: &Config, db: &mut Db, tenant: &TenantId, destination: Destination) -> Result<(), CliError> {
     let found = connection::find(db, tenant, destination)?.ok_or_else(|| match destination {
         Destination::Erp | Destination::Refunds => {
             format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection")

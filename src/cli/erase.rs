@@ -4,6 +4,7 @@ use std::io::{Write, stdout};
 
 use clap::Args;
 use order_service::config::Config;
+use order_service::id::{OrderId, TenantId};
 use order_service::order::erase::{self, Target};
 
 use super::{CliError, open_existing};
@@ -12,7 +13,7 @@ use super::{CliError, open_existing};
 pub(crate) struct Erase {
     /// The tenant that owns the orders.
     #[arg(long)]
-    tenant: String,
+    tenant: TenantId,
     #[command(flatten)]
     selection: Selection,
     /// The reason, for the audit log. Do not name the person.
@@ -25,7 +26,7 @@ pub(crate) struct Erase {
 struct Selection {
     /// Erase one order, by its id.
     #[arg(long)]
-    order: Option<String>,
+    order: Option<OrderId>,
     /// Erase all orders of a customer, by the shop's customerId or by email address.
     #[arg(long)]
     customer: Option<String>,

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
+use order_service::id::TenantId;
 use order_service::store::connection::Destination;
 use order_service::workers::erp_sync::ErpPoller;
 
@@ -22,7 +23,7 @@ pub(crate) enum Command {
     Check {
         /// The tenant.
         #[arg(long)]
-        tenant: String,
+        tenant: TenantId,
     },
     /// Compare the orders here with the ERP's, and list what is missing, extra or different.
     Reconcile(Reconcile),
@@ -32,7 +33,7 @@ pub(crate) enum Command {
 pub(crate) struct Set {
     /// The tenant. 'key add' creates one.
     #[arg(long)]
-    tenant: String,
+    tenant: TenantId,
     #[command(flatten)]
     erp: ErpOptions,
 }

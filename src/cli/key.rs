@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use order_service::config::{Config, DatabaseUrl};
 use order_service::db::{self, Db};
+use order_service::id::TenantId;
 use order_service::store::api_key::{self, KeyInfo};
 
 use super::{CliError, hint, open_existing};
@@ -16,7 +17,7 @@ pub(crate) enum Command {
     Add {
         /// The tenant: the company that owns the orders.
         #[arg(long)]
-        tenant: String,
+        tenant: TenantId,
         /// The client: the application that uses the key.
         #[arg(long)]
         client: String,

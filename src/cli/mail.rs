@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use order_service::config::Config;
 use order_service::connectors::{KINDS, SMTP, Sender};
 use order_service::db::Db;
+use order_service::id::TenantId;
 use order_service::store::connection::{Connection, Destination};
 
 use super::connection::{self, reject_unsupported};
@@ -17,7 +18,7 @@ pub(crate) enum Command {
     Check {
         /// The tenant.
         #[arg(long)]
-        tenant: String,
+        tenant: TenantId,
     },
 }
 
@@ -25,7 +26,7 @@ pub(crate) enum Command {
 pub(crate) struct Set {
     /// The tenant. 'key add' creates one.
     #[arg(long)]
-    tenant: String,
+    tenant: TenantId,
     /// smtp: a mail server. sandbox: accepts every mail and sends none.
     #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(KINDS))]
     kind: String,

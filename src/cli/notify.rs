@@ -5,6 +5,7 @@ use std::io::{Write, stdout};
 use clap::{Args, Subcommand};
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::db::{self, Db, Pools};
+use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::store::connection::{self, Destination};
 use order_service::workers::notify::Notifier;
@@ -34,7 +35,7 @@ pub(crate) enum Command {
 pub(crate) struct RecipientName {
     /// The tenant.
     #[arg(long)]
-    tenant: String,
+    tenant: TenantId,
     #[command(flatten)]
     address: Address,
 }

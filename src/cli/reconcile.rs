@@ -10,6 +10,7 @@ use order_service::app;
 use order_service::config::Config;
 use order_service::connectors::sandbox;
 use order_service::db::{Pool, Timestamp};
+use order_service::id::TenantId;
 use order_service::store::connection::{self, Destination};
 use order_service::workers::reconcile::{Event, Finding, Reconciler, Summary};
 
@@ -24,7 +25,7 @@ const TROUBLE: u8 = 2;
 pub(crate) struct Reconcile {
     /// The tenant.
     #[arg(long)]
-    tenant: String,
+    tenant: TenantId,
     /// Compare orders created since this date (UTC) or time: 2026-11-01 or 2026-11-01T08:00:00Z.
     #[arg(long, value_parser = timestamp)]
     since: Timestamp,
@@ -84,14 +85,14 @@ fn progress() -> ProgressBar {
 }
 
 fn write_finding(finding: &Finding) -> io::Result<()> {
-    let column = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), printable);
+    let column = |value: Option<&str>| value.map_or_else(|| "-".to_owned(), printable);
     writeln!(
         stdout(),
         "{}\t{}\t{}\t{}\t{}",
         finding.difference.as_str(),
         printable(&finding.reference),
-        column(&finding.order_id),
-        column(&finding.erp_reference),
+        column(finding.order_id.as_deref()),
+        column(finding.erp_reference.as_deref()),
         printable(&finding.detail),
     )
 }

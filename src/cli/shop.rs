@@ -8,6 +8,7 @@ use connector::shop::ShopConnector;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connectors;
 use order_service::db::{self, Db};
+use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::store::connection::{Connection, Destination, NO_ERP};
 use order_service::store::shop::{self, Shop, events, snapshots};
@@ -37,7 +38,7 @@ pub(crate) enum Command {
 pub(crate) struct ShopName {
     /// The tenant. 'key add' creates one.
     #[arg(long)]
-    tenant: String,
+    tenant: TenantId,
     /// The channel of its orders, such as woocommerce/sk: 1 to 64 visible ASCII characters.
     #[arg(long)]
     channel: String,

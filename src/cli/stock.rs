@@ -5,6 +5,7 @@ use std::io::{Write, stdout};
 use clap::{Args, Subcommand};
 use order_service::config::Config;
 use order_service::db::{self, Db, Pools};
+use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::store::shop::stock_syncs::{self, StockSync};
 use order_service::store::shop::{self, Shop};
@@ -29,7 +30,7 @@ pub(crate) enum Command {
 pub(crate) struct SyncName {
     /// The tenant.
     #[arg(long)]
-    tenant: String,
+    tenant: TenantId,
     /// The shop's channel. Without it the ERP's figures are only read, for GET /v1/stock.
     #[arg(long)]
     channel: Option<String>,

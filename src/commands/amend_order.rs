@@ -12,6 +12,7 @@ use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order
 use crate::body::Body;
 use crate::commands::precondition::Precondition;
 use crate::connectors::{self, Notice};
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -25,7 +26,7 @@ use crate::store::shipment::Ledger;
 /// The new content of an exported order, and the version that it is based on.
 #[derive(Clone, Debug)]
 pub struct AmendOrder {
-    pub(super) order_id: String,
+    pub(super) order_id: OrderId,
     pub(super) precondition: Precondition,
     pub(super) order: Box<Order>,
 }
@@ -43,14 +44,14 @@ impl Command for AmendOrder {
     fn parse(intent: &Intent) -> Result<AmendOrder, Problem> {
         let precondition = Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?;
         Ok(AmendOrder {
-            order_id: intent.parameter(ORDER_ID).to_owned(),
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
             precondition,
             order: Box::new(intent.parse()?),
         })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         let row = lock_order(tx, &self.order_id)?;
         self.check_amendable(tx, &row)?;
         check_message_limit(tx, &row)?;

@@ -8,6 +8,7 @@ use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
 use crate::body::{Body, Text};
 use crate::connectors::Notice;
 use crate::db::DbError;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -26,7 +27,7 @@ const MAX_MESSAGES: i64 = 2_000;
 /// The order to cancel, and the reason.
 #[derive(Clone, Debug)]
 pub struct CancelOrder {
-    order_id: String,
+    order_id: OrderId,
     reason: Option<String>,
 }
 
@@ -50,7 +51,7 @@ impl Command for CancelOrder {
 
     fn parse(intent: &Intent) -> Result<CancelOrder, Problem> {
         let Cancellation { reason } = intent.parse()?;
-        Ok(CancelOrder { order_id: intent.parameter(ORDER_ID).to_owned(), reason })
+        Ok(CancelOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)), reason })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
@@ -103,7 +104,7 @@ impl Command for CancelOrder {
 /// Withdraws the order's queued messages if the ERP certainly does not have the order. Returns
 /// whether it did.
 fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
-    let tenant_id = tx.request.tenant_id.as_str();
+    let tenant_id = &tx.request.tenant_id;
     let retention = tx.request.retention;
     // After a restore the ERP may already have the order, under the shop's id.
     let erp_may_have_it = order.external_order_id.is_some() && order.status != Status::Rejected;

@@ -6,6 +6,7 @@ use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::body::{Body, Nothing};
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -17,7 +18,7 @@ use crate::store::stock::reservation;
 /// The order that was cancelled in the ERP.
 #[derive(Clone, Debug)]
 pub struct CancelledAtErp {
-    order_id: String,
+    order_id: OrderId,
 }
 
 impl Command for CancelledAtErp {
@@ -32,7 +33,7 @@ impl Command for CancelledAtErp {
 
     fn parse(intent: &Intent) -> Result<CancelledAtErp, Problem> {
         let Nothing {} = intent.parse()?;
-        Ok(CancelledAtErp { order_id: intent.parameter(ORDER_ID).to_owned() })
+        Ok(CancelledAtErp { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {

@@ -12,6 +12,7 @@ use super::put_order::PutOrder;
 use super::{Command, Method, Spec, audit, lock_order};
 use crate::body::{Body, Text, Violation, code};
 use crate::commands::precondition::Precondition;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -21,7 +22,7 @@ use crate::store::order::{self, Status};
 /// The corrected address, and the version of the order that it is based on.
 #[derive(Clone, Debug)]
 pub struct CorrectAddress {
-    order_id: String,
+    order_id: OrderId,
     precondition: Precondition,
     correction: Box<Correction>,
 }
@@ -71,7 +72,7 @@ impl Command for CorrectAddress {
     fn parse(intent: &Intent) -> Result<CorrectAddress, Problem> {
         Ok(CorrectAddress {
             precondition: Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?,
-            order_id: intent.parameter(ORDER_ID).to_owned(),
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
             correction: Box::new(intent.parse()?),
         })
     }

@@ -8,6 +8,7 @@ use super::{Command, Method, Spec, cause};
 use crate::body::Body;
 use crate::connectors::MessageType;
 use crate::db::DbError;
+use crate::id::OrderId;
 use crate::idempotency::RequestContext;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -36,7 +37,7 @@ impl Command for CreateOrder {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let order_id = new_order_id();
+        let order_id = OrderId::from(new_order_id());
         // Duplicates are rare, so the first attempt just inserts. After a unique violation, the
         // retry looks the existing order up.
         if tx.already_exists {
@@ -47,21 +48,21 @@ impl Command for CreateOrder {
     }
 }
 
-fn output(order_id: String, has_message: bool) -> CommandOutput {
+fn output(order_id: OrderId, has_message: bool) -> CommandOutput {
     CommandOutput {
         status: 201,
         state: Status::Accepted.as_str(),
         id_field: "orderId",
         path: order::order_path(&order_id),
         order_id: Some(order_id.clone()),
-        id: order_id,
+        id: order_id.into(),
         has_message,
     }
 }
 
 /// Inserts an order and queues it for the ERP. Returns whether a message was queued: `false` if the
 /// tenant has no ERP.
-pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &str, order: &Order) -> Result<bool, DbError> {
+pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &OrderId, order: &Order) -> Result<bool, DbError> {
     // A concurrent request may be inserting the same shop order with another key.
     tx.extend_lock_timeout()?;
     order::insert(tx.db, &new_order(tx, order_id, order))?;
@@ -69,7 +70,7 @@ pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &str, order: &Order) -> Res
 }
 
 /// The row of `order` as this request inserts it.
-pub(super) fn new_order<'a>(tx: &Tx<'a>, order_id: &'a str, order: &'a Order) -> NewOrder<'a> {
+pub(super) fn new_order<'a>(tx: &Tx<'a>, order_id: &'a OrderId, order: &'a Order) -> NewOrder<'a> {
     let RequestContext { tenant_id, client_id, operation_id, .. } = tx.request;
     NewOrder { tenant_id, order_id, client_id, operation_id, order, now: tx.now }
 }

@@ -8,6 +8,7 @@ use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::Body;
 use crate::connectors::Notice;
 use crate::db::DbError;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -37,7 +38,7 @@ impl Command for CreatePayment {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the payments of one order, so each sees the earlier ones.
-        let order = lock_order(tx, &self.0.order_id)?;
+        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
         reject_closed(&order)?;
         self.reject_duplicate(tx, &order)?;
         self.reject_other_currency(&order)?;

@@ -9,6 +9,7 @@ use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Violations, code};
 use crate::connectors::{Notice, RefundNotice};
 use crate::db::DbError;
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -49,7 +50,7 @@ impl Command for CreateRefund {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the refunds of one order, so each sees the earlier ones.
-        let order = lock_order(tx, &self.0.order_id)?;
+        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
         let known = refund::of_order(tx.db, &tx.request.tenant_id, &order.order_id)?;
         self.reject_duplicate(&order, &known)?;
         let earlier = self.earlier(&order, &known)?;
@@ -110,7 +111,7 @@ impl CreateRefund {
         known: &[RefundRow],
         refunded: Decimal,
     ) -> Result<(), DbError> {
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         let gross = order::read::<Order>(&order.document)?.gross();
         let is_in_full = gross == Some(refunded);
         let has_nothing_open = order.fulfilment != Fulfilment::Open && {
@@ -139,11 +140,11 @@ impl CreateRefund {
 
     /// The ERP identifies a refund by this id. It is derived from `externalRefundId` if there is
     /// one, so that a resubmission after a restore creates no second credit note.
-    fn refund_id(&self, tenant_id: &str, order: &OrderRow) -> String {
+    fn refund_id(&self, tenant_id: &TenantId, order: &OrderRow) -> String {
         let Some(external_id) = &self.0.external_refund_id else {
             return format!("ref_{}", uuid::Uuid::now_v7().simple());
         };
-        let name = Json::Array([tenant_id, &order.reference, external_id].map(Json::from).into());
+        let name = Json::Array([tenant_id.as_str(), &order.reference, external_id].map(Json::from).into());
         format!("ref_{}", hex::encode(&Sha256::digest(name.to_string())[..16]))
     }
 

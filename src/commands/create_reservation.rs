@@ -7,6 +7,7 @@ use model::order::MAX_LINES;
 use super::{Command, Method, Spec, lock_order};
 use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
 use crate::db;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -29,7 +30,7 @@ const MAX_HELD_BYTES: usize = 16_000_000;
 #[derive(Clone, Debug)]
 pub struct CreateReservation {
     lines: Vec<Line>,
-    order_id: Option<String>,
+    order_id: Option<OrderId>,
     expires_at: Option<db::Timestamp>,
 }
 
@@ -67,6 +68,7 @@ impl Command for CreateReservation {
     fn parse(intent: &Intent) -> Result<CreateReservation, Problem> {
         let Reservation { items, order_id, expires_at } = intent.parse()?;
         let lines = items.into_iter().map(|line| Line { sku: line.sku, qty: line.qty.into() }).collect();
+        let order_id = order_id.map(OrderId::from);
         Ok(CreateReservation { lines, order_id, expires_at: expires_at.map(|time| time.trunc_subsecs(3)) })
     }
 
@@ -93,7 +95,7 @@ impl Command for CreateReservation {
             reservation_id: &reservation_id,
             client_id: &tx.request.client_id,
             operation_id: &tx.request.operation_id,
-            order_id: self.order_id.as_deref(),
+            order_id: self.order_id.as_ref(),
             expires_at: self.expires_at,
             lines: &self.lines,
         };
@@ -126,7 +128,7 @@ fn not_in_the_future() -> Problem {
 }
 
 /// Also rejects a `cancelling` order, whose reservations have already been released.
-fn require_open(tx: &mut Tx<'_>, order_id: &str) -> Result<(), CommandError> {
+fn require_open(tx: &mut Tx<'_>, order_id: &OrderId) -> Result<(), CommandError> {
     let order = lock_order(tx, order_id)?;
     if reservation::lines_of_order(tx.db, &tx.request.tenant_id, order_id)? >= MAX_RESERVED_LINES {
         let detail = format!("The order's reservations have {MAX_RESERVED_LINES} lines. Reserve without an orderId.");

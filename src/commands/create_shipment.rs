@@ -3,6 +3,7 @@
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
 use crate::connectors::ShopMessage;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -37,14 +38,14 @@ impl Command for CreateShipment {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let order = lock_order(tx, &self.0.order_id)?;
-        let tenant_id = tx.request.tenant_id.as_str();
+        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
+        let tenant_id = &tx.request.tenant_id;
         let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
         self.reject_duplicate(&order, &known)?;
         let (shipment, fulfilment) = self.with_items(tx, &order, &known)?;
         let shipment_id = format!("shp_{}", uuid::Uuid::now_v7().simple());
         let row = ShipmentRow {
-            tenant_id: tenant_id.to_owned(),
+            tenant_id: tenant_id.clone(),
             shipment_id: shipment_id.clone(),
             order_id: order.order_id.clone(),
             client_id: tx.request.client_id.clone(),
@@ -70,7 +71,7 @@ pub fn shipment_path(shipment_id: &str) -> String {
 }
 
 /// The output of a command that stored a shipment.
-pub(super) fn output(status: u16, shipment_id: String, order_id: String) -> CommandOutput {
+pub(super) fn output(status: u16, shipment_id: String, order_id: OrderId) -> CommandOutput {
     CommandOutput {
         status,
         state: "shipped",
@@ -105,7 +106,7 @@ impl CreateShipment {
         if had_shipped && self.0.last.is_none() {
             return Err(too_much("The order has already shipped in full. Record a replacement with 'last'.").into());
         }
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         let content = order::whole(tx.db, tenant_id, order)?;
         let refunds = if order.refunded_amount == "0" {
             Vec::new()

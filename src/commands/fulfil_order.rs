@@ -9,6 +9,7 @@ use model::order::id::ORDER_ID;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::{Body, Nothing};
 use crate::connectors::ShopMessage;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -19,7 +20,7 @@ use crate::store::order::{self, Change, Fulfilment, Status};
 /// The order that has nothing left to ship.
 #[derive(Clone, Debug)]
 pub struct FulfilOrder {
-    order_id: String,
+    order_id: OrderId,
 }
 
 impl Command for FulfilOrder {
@@ -34,7 +35,7 @@ impl Command for FulfilOrder {
 
     fn parse(intent: &Intent) -> Result<FulfilOrder, Problem> {
         let Nothing {} = intent.parse()?;
-        Ok(FulfilOrder { order_id: intent.parameter(ORDER_ID).to_owned() })
+        Ok(FulfilOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {

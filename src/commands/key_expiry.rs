@@ -9,9 +9,9 @@ use diesel::prelude::*;
 
 use crate::db::schema::{claims, operations};
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::idempotency::{RequestContext, claim};
-use crate::on_db;
-use crate::outbox;
+use crate::{on_db, outbox};
 
 /// Deletes those `keys` of one client and command whose retention has ended at `now`. Returns how
 /// many.
@@ -21,7 +21,7 @@ use crate::outbox;
 /// deleted.
 pub fn delete_expired(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     client_id: &str,
     command: &str,
     keys: &[&str],
@@ -59,7 +59,7 @@ pub fn delete_expired_key(db: &mut Db, request: &RequestContext) -> Result<(), D
         let now = db.now()?;
         delete_expired(
             db,
-            request.tenant_id.as_str(),
+            &request.tenant_id,
             request.client_id.as_str(),
             request.command,
             &[request.key.as_str()],

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::db::DbError;
+use crate::id::TenantId;
 use crate::problem::{Code, Problem};
 
 /// Requests in flight per tenant.
@@ -33,7 +34,7 @@ pub type Permit = OwnedSemaphorePermit;
 /// The caps of all tenants. Only operators create tenants, so entries are never removed.
 #[derive(Debug)]
 pub struct TenantLimits {
-    tenants: Mutex<HashMap<String, Arc<Limits>>>,
+    tenants: Mutex<HashMap<TenantId, Arc<Limits>>>,
     database_slots: usize,
     queue_timeout: Duration,
 }
@@ -57,7 +58,7 @@ impl TenantLimits {
     }
 
     /// The caps of one tenant.
-    pub fn of(&self, tenant_id: &str) -> Arc<Limits> {
+    pub fn of(&self, tenant_id: &TenantId) -> Arc<Limits> {
         let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(limits) = tenants.get(tenant_id) {
             return Arc::clone(limits);
@@ -69,7 +70,7 @@ impl TenantLimits {
             database: Arc::new(Semaphore::new(self.database_slots)),
             queue_timeout: self.queue_timeout,
         });
-        tenants.insert(tenant_id.to_owned(), Arc::clone(&limits));
+        tenants.insert(tenant_id.clone(), Arc::clone(&limits));
         limits
     }
 }
@@ -142,17 +143,17 @@ mod tests {
     #[test]
     fn a_tenant_at_its_request_cap_does_not_affect_another() {
         let limits = limits();
-        let mut held: Vec<_> = (0..MAX_REQUESTS).map(|_| limits.of("greedy").request().unwrap()).collect();
-        let problem = limits.of("greedy").request().unwrap_err();
+        let mut held: Vec<_> = (0..MAX_REQUESTS).map(|_| limits.of(&"greedy".into()).request().unwrap()).collect();
+        let problem = limits.of(&"greedy".into()).request().unwrap_err();
         assert_eq!((problem.code, problem.after_seconds), (Code::RateLimited, Some(1)));
-        assert!(limits.of("other").request().is_ok());
+        assert!(limits.of(&"other".into()).request().is_ok());
         held.pop();
-        assert!(limits.of("greedy").request().is_ok());
+        assert!(limits.of(&"greedy".into()).request().is_ok());
     }
 
     #[tokio::test]
     async fn requests_and_responses_share_the_memory_cap() {
-        let tenant = limits().of("acme");
+        let tenant = limits().of(&"acme".into());
         let oversized = tenant.request_memory(usize::MAX).await.unwrap();
         assert_eq!(tenant.request_memory(1).await.unwrap_err().code, Code::RateLimited);
         assert_eq!(tenant.response_memory(1).unwrap_err().code, Code::RateLimited);
@@ -163,9 +164,9 @@ mod tests {
     #[tokio::test]
     async fn the_wait_for_a_database_slot_is_bounded() {
         let limits = limits();
-        let tenant = limits.of("greedy");
+        let tenant = limits.of(&"greedy".into());
         let _held = (tenant.database_slot().await.unwrap(), tenant.database_slot().await.unwrap());
         assert!(matches!(tenant.database_slot().await, Err(DbError::Busy)));
-        assert!(limits.of("other").database_slot().await.is_ok());
+        assert!(limits.of(&"other".into()).database_slot().await.is_ok());
     }
 }

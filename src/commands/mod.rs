@@ -5,6 +5,7 @@
 //! [`Service::submit`].
 
 use crate::body;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -87,21 +88,21 @@ pub trait Command: Sized + Send + 'static {
 }
 
 /// Loads an order and locks it until the transaction ends.
-fn lock_order(tx: &mut Tx<'_>, order_id: &str) -> Result<OrderRow, CommandError> {
+fn lock_order(tx: &mut Tx<'_>, order_id: &OrderId) -> Result<OrderRow, CommandError> {
     tx.extend_lock_timeout()?;
     let order = order::lock(tx.db, &tx.request.tenant_id, order_id)?;
     Ok(order.ok_or_else(order::not_found)?)
 }
 
 /// The output of a command that changed an existing order.
-fn order_output(order_id: String, state: Status, has_message: bool) -> CommandOutput {
+fn order_output(order_id: OrderId, state: Status, has_message: bool) -> CommandOutput {
     CommandOutput {
         status: 200,
         state: state.as_str(),
         id_field: "orderId",
         path: order::order_path(&order_id),
         order_id: Some(order_id.clone()),
-        id: order_id,
+        id: order_id.into(),
         has_message,
     }
 }

@@ -45,7 +45,7 @@ impl Command for PauseConnection {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let Pause { connection: id, paused, reason } = self.0;
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         let paused_at = paused.then_some(tx.now);
         tx.extend_lock_timeout()?;
         let exists = match ConnectionId::from_text(&id) {

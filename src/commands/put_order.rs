@@ -10,6 +10,7 @@ use crate::body::{Body, Violation};
 use crate::commands::precondition::Precondition;
 use crate::connectors::MessageType;
 use crate::db::DbError;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -24,7 +25,7 @@ use crate::store::order::{self, Fulfilment, OrderRow, Status};
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]
 pub struct PutOrder {
-    pub(super) order_id: String,
+    pub(super) order_id: OrderId,
     pub(super) precondition: Precondition,
     pub(super) order: Order,
 }
@@ -41,7 +42,7 @@ impl Command for PutOrder {
 
     fn parse(intent: &Intent) -> Result<PutOrder, Problem> {
         let precondition = Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?;
-        let order_id = intent.parameter(ORDER_ID).to_owned();
+        let order_id = OrderId::from(intent.parameter(ORDER_ID));
         let is_bad = precondition == Precondition::Absent && !may_be_chosen(&order_id);
         let bad_id = is_bad.then(|| Violation::new("", "BadOrderId", BAD_ORDER_ID));
         match (bad_id, intent.parse()) {
@@ -102,7 +103,7 @@ impl PutOrder {
     /// Replaces an order that has certainly not reached the ERP. Returns whether a message was
     /// queued.
     fn replace_before_export(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, CommandError> {
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         // After a restore the ERP may already have the old version. The relay's lookup would find
         // it and mistake it for the new one.
         let erp_may_have_it = old.external_order_id.is_some()
@@ -190,14 +191,14 @@ impl PutOrder {
     }
 }
 
-fn output(order_id: String, status: u16, state: Status, has_message: bool) -> CommandOutput {
+fn output(order_id: OrderId, status: u16, state: Status, has_message: bool) -> CommandOutput {
     CommandOutput {
         status,
         state: state.as_str(),
         id_field: "orderId",
         path: order::order_path(&order_id),
         order_id: Some(order_id.clone()),
-        id: order_id,
+        id: order_id.into(),
         has_message,
     }
 }

@@ -37,7 +37,7 @@ impl Command for PutShipment {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         let not_found = || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
         let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let order = lock_order(tx, &found.order_id)?;

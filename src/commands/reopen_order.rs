@@ -9,6 +9,7 @@ use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::{Body, Nothing};
 use crate::connectors::{self, MessageType, Notice};
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -21,7 +22,7 @@ use crate::store::order::{self, Change, OrderRow, Status};
 /// The order to reopen.
 #[derive(Clone, Debug)]
 pub struct ReopenOrder {
-    order_id: String,
+    order_id: OrderId,
 }
 
 impl Command for ReopenOrder {
@@ -36,11 +37,11 @@ impl Command for ReopenOrder {
 
     fn parse(intent: &Intent) -> Result<ReopenOrder, Problem> {
         let Nothing {} = intent.parse()?;
-        Ok(ReopenOrder { order_id: intent.parameter(ORDER_ID).to_owned() })
+        Ok(ReopenOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         let row = lock_order(tx, &self.order_id)?;
         let is_new_to_erp = !tx.has_erp || lifecycle::was_never_exported(tx.db, tenant_id, &row)?;
         check_reopenable(tx, &row, is_new_to_erp)?;

@@ -5,6 +5,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
@@ -67,7 +68,7 @@ pub fn lock_target(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Comman
 }
 
 /// An operation's status, the time of its last change, and its order id.
-fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Timestamp, Option<String>)>, DbError> {
+fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Timestamp, Option<OrderId>)>, DbError> {
     let found = on_db!(&mut *tx.db, conn => operations::table
         .find((&tx.request.tenant_id, operation_id))
         .select((operations::status, operations::updated_at, operations::order_id))
@@ -190,7 +191,7 @@ pub struct Undelivered {
 }
 
 /// The operation's undelivered message. It cannot change while its order is locked.
-fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<Undelivered>, DbError> {
+fn undelivered(db: &mut Db, tenant_id: &TenantId, operation_id: &str) -> Result<Option<Undelivered>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq(operation_id))
@@ -205,7 +206,7 @@ fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Optio
 /// lookup or to a new address.
 fn move_message(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     message_id: &str,
     state: State,
     now: db::Timestamp,

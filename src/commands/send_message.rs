@@ -3,6 +3,7 @@
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::{Body, Text};
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -48,7 +49,7 @@ impl Command for SendMessage {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock keeps the order unchanged while the email is rendered.
-        let order = lock_order(tx, &self.0.order_id)?;
+        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
         check_message_limit(tx, &order)?;
         let content = order::whole(tx.db, &tx.request.tenant_id, &order)?;
         let Some(recipient) = recipient::of_order(&content) else {

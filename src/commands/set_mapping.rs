@@ -57,7 +57,7 @@ impl Command for SetMapping {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         tx.extend_lock_timeout()?;
         let erp = connection::lock(tx.db, tenant_id, Destination::Erp)?.map(|(erp, _)| erp);
         let erp = erp.filter(|erp| connectors::driver(&erp.kind).is_some_and(|driver| driver.has_mappings()));

@@ -10,6 +10,7 @@ use crate::commands::key_expiry;
 use crate::commands::limits::{SMALL_BODY, TenantLimits};
 use crate::config::Config;
 use crate::db::{Db, DbError, Pool, Pools};
+use crate::id::TenantId;
 use crate::idempotency::fingerprint::{Fingerprint, Intent};
 use crate::idempotency::gate::Gate;
 use crate::idempotency::key::IdempotencyKey;
@@ -127,7 +128,7 @@ impl Service {
     /// Runs `work` on a write connection, within the tenant's database slots.
     pub async fn write<T: Send + 'static>(
         &self,
-        tenant_id: &str,
+        tenant_id: &TenantId,
         work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
         let _slot = self.limits.of(tenant_id).database_slot().await?;
@@ -185,22 +186,22 @@ fn run_with_retries<C: Command + Clone>(
 /// Only "has an ERP" is cached. A stale "has none" would acknowledge an order and never deliver it;
 /// a stale "has one" only writes a message that the relay completes without sending.
 #[derive(Default)]
-struct ErpCache(Mutex<HashMap<String, Instant>>);
+struct ErpCache(Mutex<HashMap<TenantId, Instant>>);
 
 impl ErpCache {
-    fn has_erp(&self, db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
+    fn has_erp(&self, db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
         let now = Instant::now();
         if self.seen().get(tenant_id).is_some_and(|seen_at| now < *seen_at + cache::TTL) {
             return Ok(true);
         }
         let has_erp = connection::has_erp(db, tenant_id)?;
         if has_erp {
-            self.seen().insert(tenant_id.to_owned(), now);
+            self.seen().insert(tenant_id.clone(), now);
         }
         Ok(has_erp)
     }
 
-    fn seen(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
+    fn seen(&self) -> MutexGuard<'_, HashMap<TenantId, Instant>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

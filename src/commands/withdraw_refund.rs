@@ -8,6 +8,7 @@ use model::order::id::ORDER_ID;
 use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::body::{Body, Text};
 use crate::connectors::{self, Notice, RefundNotice};
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -21,7 +22,7 @@ use crate::store::refund::{self, Refund};
 /// The refund to withdraw.
 #[derive(Clone, Debug)]
 pub struct WithdrawRefund {
-    order_id: String,
+    order_id: OrderId,
     external_refund_id: String,
 }
 
@@ -45,11 +46,11 @@ impl Command for WithdrawRefund {
 
     fn parse(intent: &Intent) -> Result<WithdrawRefund, Problem> {
         let Withdrawal { external_refund_id } = intent.parse()?;
-        Ok(WithdrawRefund { order_id: intent.parameter(ORDER_ID).to_owned(), external_refund_id })
+        Ok(WithdrawRefund { order_id: OrderId::from(intent.parameter(ORDER_ID)), external_refund_id })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = tx.request.tenant_id.as_str();
+        let tenant_id = &tx.request.tenant_id;
         let order = lock_order(tx, &self.order_id)?;
         let reject = |code, detail: &str| Err(Problem::about_order(code, detail, &order.order_id).into());
         let mut rows = refund::of_order(tx.db, tenant_id, &order.order_id)?;

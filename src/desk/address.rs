@@ -16,6 +16,7 @@ use super::queries::{self, Entry};
 use super::request::{DeskContext, html, redirect};
 use crate::commands::correct_address::{AddressKind, CorrectAddress};
 use crate::commands::{Command, CommandRequest};
+use crate::id::OrderId;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Status};
 
@@ -89,7 +90,7 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
     };
 
     let (status, error) = match command::submit::<CorrectAddress>(&context, context.field("key"), request).await {
-        Ok(()) => return Ok(redirect(&with_done(&order_path(context.parameter()), "address"))),
+        Ok(()) => return Ok(redirect(&with_done(&order_path(&context.parameter().into()), "address"))),
         Err(problem) if problem.code == Code::InvalidRequest => (StatusCode::BAD_REQUEST, problem.detail),
         Err(problem) if problem.code == Code::PreconditionFailed => {
             let error = "The order has changed meanwhile. Compare its current address, and save again.";
@@ -105,7 +106,7 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
 /// The form, with the stored address or, after an `error`, with the operator's input.
 async fn page(context: &DeskContext, error: Option<String>) -> Result<HttpResponse, Problem> {
     let kind = AddressKind::from_text(context.field("kind")).unwrap_or(AddressKind::Shipping);
-    let order_id = context.parameter().to_owned();
+    let order_id = OrderId::from(context.parameter());
     let read = context.read_with_layout(move |db, tenant_id| {
         let entry = queries::entries(db, tenant_id, &[&order_id])?.remove(&order_id);
         Ok(entry.zip(queries::order(db, tenant_id, &order_id)?))

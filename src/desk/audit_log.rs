@@ -9,6 +9,7 @@ use super::queries::{self, Decided, Entry};
 use super::request::{DeskContext, html};
 use crate::connectors::mapping::Source;
 use crate::db::Cursor;
+use crate::id::OrderId;
 use crate::issues::health::ConnectionId;
 use crate::problem::Problem;
 use crate::store::order::excerpt;
@@ -40,10 +41,13 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (layout, (decided, orders, shop_orders, next)) = context
         .read_with_layout(move |db, tenant_id| {
             let mut decided = queries::decisions(db, tenant_id, after.as_ref(), LIMIT + 1)?;
-            let fitting = i64::try_from(excerpt::fitting(db, tenant_id, &ids(&decided))?).unwrap_or(LIMIT);
+            // A target that is no order matches no row.
+            let targets: Vec<OrderId> = ids(&decided).into_iter().map(OrderId::from).collect();
+            let targets: Vec<&OrderId> = targets.iter().collect();
+            let fitting = i64::try_from(excerpt::fitting(db, tenant_id, &targets)?).unwrap_or(LIMIT);
             let cursor = |(made, _): &Decided| Cursor { created_at: made.at, id: made.decision_id.clone() };
             let next = Cursor::cut(&mut decided, fitting.min(LIMIT), cursor);
-            let orders = queries::entries(db, tenant_id, &ids(&decided))?;
+            let orders = queries::entries(db, tenant_id, &targets[..decided.len()])?;
             let shop_orders = queries::shop_orders(db, tenant_id, &ids(&decided))?;
             Ok((decided, orders, shop_orders, next))
         })
@@ -58,7 +62,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
             None => decision(&made.decision).to_owned(),
         },
         why: made.reason.unwrap_or_default(),
-        order: orders.get(&about).cloned(),
+        order: orders.get(about.as_str()).cloned(),
     };
     let decisions = decided.into_iter().map(row).collect();
     Ok(html(&Page { layout, decisions, next: next.as_ref().map(Cursor::encode) }))

@@ -13,6 +13,7 @@ use crate::commands::Command;
 use crate::commands::pause_connection::PauseConnection;
 use crate::connectors;
 use crate::db::{Db, DbError};
+use crate::id::TenantId;
 use crate::issues::health::{self, ConnectionId, Health, State};
 use crate::problem::{Code, Problem};
 use crate::store::connection::{self, Destination};
@@ -45,7 +46,7 @@ struct Tested {
 }
 
 impl Card {
-    fn read(db: &mut Db, tenant_id: &str, health: Health) -> Result<Card, DbError> {
+    fn read(db: &mut Db, tenant_id: &TenantId, health: Health) -> Result<Card, DbError> {
         let (label, at) = match &health.id {
             ConnectionId::Import(channel) => ("Last order", channels::last_order(db, tenant_id, channel)?),
             ConnectionId::Stock(_) | ConnectionId::Outgoing(_) => ("Last sync", health.synced_at),

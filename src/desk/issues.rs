@@ -9,6 +9,7 @@ use super::request::{DeskContext, ok, render};
 use crate::connectors::Gateways;
 use crate::connectors::mapping::Source;
 use crate::db::{Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::issues::{self, OpenIssue};
 use crate::problem::Problem;
 use crate::store::order::excerpt;
@@ -55,21 +56,22 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
 /// The issues that fit on the page, newest first.
 pub fn newest(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     gateways: &Gateways,
 ) -> Result<(Vec<DeadLetterView>, Vec<ShopIssuesView>), DbError> {
     let mut entries = issues::list(db, tenant_id, None, LIMIT)?;
-    let ids: Vec<&str> = entries.iter().map(order_id).collect();
+    let no_order = OrderId::default();
+    let ids: Vec<&OrderId> = entries.iter().map(|issue| order_id(issue).unwrap_or(&no_order)).collect();
     let fitting = excerpt::fitting(db, tenant_id, &ids)?;
     entries.truncate(fitting);
     let (messages, from_shop) = issues::split(entries);
     Ok((dead_letter_view::read(db, tenant_id, messages, gateways)?, shop_view::read(db, tenant_id, from_shop)?))
 }
 
-fn order_id(entry: &OpenIssue) -> &str {
+fn order_id(entry: &OpenIssue) -> Option<&OrderId> {
     match entry {
-        OpenIssue::DeadLetter(message) => &message.order_id,
-        OpenIssue::Shop(entry) => entry.order_id.as_deref().unwrap_or_default(),
+        OpenIssue::DeadLetter(message) => Some(&message.order_id),
+        OpenIssue::Shop(entry) => entry.order_id.as_ref(),
     }
 }
 

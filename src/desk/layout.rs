@@ -1,6 +1,7 @@
 //! The layout shared by all pages: navigation, user, issue count and flash message.
 
 use crate::db;
+use crate::id::TenantId;
 use crate::store::api_key::Principal;
 
 /// The data of the page layout.
@@ -10,7 +11,7 @@ pub struct Layout {
     /// The API key's client id, which identifies the operator.
     pub who: String,
     /// The tenant id.
-    pub tenant: String,
+    pub tenant: TenantId,
     /// Whether the key may retry, resolve, map and pause.
     pub may_decide: bool,
     /// Whether the key may cancel orders and correct their addresses.

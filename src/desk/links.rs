@@ -8,6 +8,7 @@ use super::remote;
 use super::request::{DeskContext, redirect};
 use crate::connectors;
 use crate::db::{Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::problem::{Code, Problem};
 use crate::store::connection::{self, Destination};
 use crate::store::order;
@@ -30,7 +31,7 @@ pub struct Sites {
 
 impl Sites {
     /// Loads the tenant's shops and the kind of its ERP.
-    pub fn read(db: &mut Db, tenant_id: &str) -> Result<Sites, DbError> {
+    pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<Sites, DbError> {
         let driver = connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| connectors::driver(&erp.kind));
         let erp_has_links = driver.is_some_and(|driver| driver.has_links());
         Ok(Sites { shops: shop::of_tenant(db, tenant_id)?, erp_has_links })
@@ -58,7 +59,7 @@ impl Sites {
 }
 
 /// The path of an order's page at the desk.
-pub fn order_path(order_id: &str) -> String {
+pub fn order_path(order_id: &OrderId) -> String {
     const RESERVED: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
     format!("/desk/orders/{}", utf8_percent_encode(order_id, RESERVED))
 }
@@ -66,7 +67,7 @@ pub fn order_path(order_id: &str) -> String {
 /// `GET /desk/orders/{orderId}/erp`: redirects to the order's page in the ERP. The page's URL has the
 /// ERP's internal id, which is looked up now.
 pub async fn open_in_erp(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let order_id = context.parameter().to_owned();
+    let order_id = OrderId::from(context.parameter());
     let row = context.read(move |db, tenant_id| queries::row(db, tenant_id, &order_id)).await?;
     let row = row.ok_or_else(order::not_found)?;
     let page = remote::ask_erp(&context, async |gateway| gateway.link(&row.reference).await).await?;

@@ -15,6 +15,7 @@ use crate::commands::set_mapping::SetMapping;
 use crate::connectors::Gateways;
 use crate::connectors::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
 use crate::db::{Db, DbError};
+use crate::id::TenantId;
 use crate::issues::dead_letters::{self, DeadLetterCursor};
 use crate::problem::{Code, Problem};
 use crate::store::connection::{self, Destination};
@@ -145,14 +146,14 @@ fn source_of(context: &DeskContext) -> Result<Source, Problem> {
     Source::from_text(context.field("source")).ok_or_else(unknown)
 }
 
-fn stored(db: &mut Db, tenant_id: &str) -> Result<Mappings, DbError> {
+fn stored(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
     connection::find(db, tenant_id, Destination::Erp)?.map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
 }
 
 /// Every issue whose last attempt lacked this mapping, newest first.
 fn waiting_for(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     source: &Source,
     gateways: &Gateways,
 ) -> Result<Vec<DeadLetterView>, DbError> {

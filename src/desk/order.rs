@@ -16,6 +16,7 @@ use super::timeline::{self, Line};
 use super::totals;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::issues::{self, dead_letters};
 use crate::money::Currency;
 use crate::order::history::{self, Event, EventData};
@@ -101,7 +102,7 @@ impl Transaction {
 
 /// `GET /desk/orders/{orderId}`.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let order_id = context.parameter().to_owned();
+    let order_id = OrderId::from(context.parameter());
     let gateways = context.gateways();
     let page = context.build_page(move |db, tenant_id, layout| {
         Ok(read(db, tenant_id, &order_id, layout, &gateways)?.as_ref().map(render))
@@ -111,8 +112,8 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
 
 fn read(
     db: &mut Db,
-    tenant_id: &str,
-    order_id: &str,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
     layout: Layout,
     gateways: &Gateways,
 ) -> Result<Option<Page>, DbError> {

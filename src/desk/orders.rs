@@ -19,6 +19,7 @@ use super::{badge, csv};
 use crate::api::http::page::parse_timestamp;
 use crate::api::search::{self, Filter, Keys};
 use crate::db::{self, Cursor, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::problem::{Code, Problem};
 use crate::store::order::Status;
 
@@ -37,7 +38,7 @@ struct Page {
     layout: Layout,
     orders: Vec<Entry>,
     /// The ids of the orders that have an open issue.
-    flagged: HashSet<String>,
+    flagged: HashSet<OrderId>,
     /// The options of the status filter: value and label.
     statuses: Vec<(&'static str, &'static str)>,
     status: String,
@@ -64,7 +65,7 @@ const FILTERS: [&str; 5] = ["q", "status", "channel", "from", "to"];
 /// `GET /desk/orders`. A search with a single match redirects to that order.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let criteria = Criteria::of(&context)?;
-    let read = move |db: &mut Db, tenant_id: &str| {
+    let read = move |db: &mut Db, tenant_id: &TenantId| {
         let page = criteria.page(db, tenant_id, LIMIT)?;
         let orders = queries::listed(db, tenant_id, &page.ids)?;
         Ok((queries::needing_attention(db, tenant_id, &orders)?, orders, page.next))
@@ -127,7 +128,7 @@ impl Criteria {
         Ok(Criteria { q: text("q"), filter })
     }
 
-    fn page(&self, db: &mut Db, tenant_id: &str, limit: i64) -> Result<search::Page, DbError> {
+    fn page(&self, db: &mut Db, tenant_id: &TenantId, limit: i64) -> Result<search::Page, DbError> {
         let ids = self.q.as_ref().map(|q| search::orders(db, tenant_id, q, Keys::OfTenant)).transpose()?;
         search::page(db, tenant_id, &Filter { ids, ..self.filter.clone() }, limit)
     }
@@ -164,7 +165,7 @@ impl Download {
     async fn next_batch(mut self) -> Result<(Bytes, Option<Download>), Problem> {
         let criteria = self.criteria.clone();
         let limit = self.left.min(BATCH_SIZE);
-        let read = move |db: &mut Db, tenant_id: &str| {
+        let read = move |db: &mut Db, tenant_id: &TenantId| {
             let page = criteria.page(db, tenant_id, limit)?;
             Ok((queries::listed(db, tenant_id, &page.ids)?, page.next))
         };

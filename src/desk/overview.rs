@@ -12,6 +12,7 @@ use super::layout::Layout;
 use super::queries;
 use super::request::{DeskContext, html};
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::issues::health::{self, ConnectionId, Health, State};
 use crate::issues::{self, Tally};
 use crate::problem::Problem;
@@ -128,7 +129,7 @@ fn sentence(issues: i64, connections: &[Health]) -> String {
     connection.map_or(issues.clone(), |connection| format!("{issues}, and a {connection}"))
 }
 
-fn read(db: &mut Db, tenant_id: &str) -> Result<OverviewData, DbError> {
+fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
     let now = db.now()?;
     let counts = hourly_counts(db, tenant_id, now)?;
     Ok(OverviewData {
@@ -150,7 +151,7 @@ fn hours(now: db::Timestamp) -> impl Iterator<Item = db::Timestamp> {
 /// The orders of each channel, by hour.
 type Counts = BTreeMap<String, [i64; HOURS]>;
 
-fn hourly_counts(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<Counts, DbError> {
+fn hourly_counts(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Result<Counts, DbError> {
     let hours: Vec<String> = hours(now).map(|hour| hour.format("%Y-%m-%d %H").to_string()).collect();
     let mut counts = Counts::new();
     for found in queries::hours(db, tenant_id, now - TimeDelta::days(1))? {
@@ -162,7 +163,7 @@ fn hourly_counts(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<Cou
 }
 
 /// The channels with orders in the last week. Silent channels come first.
-fn channels(db: &mut Db, tenant_id: &str, counts: Counts, now: db::Timestamp) -> Result<Vec<Channel>, DbError> {
+fn channels(db: &mut Db, tenant_id: &TenantId, counts: Counts, now: db::Timestamp) -> Result<Vec<Channel>, DbError> {
     // Clients can create any number of channels, and each costs two queries.
     let mut busiest = Vec::from_iter(counts);
     busiest.sort_by_key(|(_, counts)| -counts.iter().sum::<i64>());

@@ -13,6 +13,7 @@ use super::badge::{self, Badge, Tone};
 use super::display::DisplayTime;
 use crate::db::schema::{interventions, issues, operations, orders, outbox};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::issues::dead_letters::UNRESOLVED;
 use crate::money::{Currency, exact};
 use crate::store::audit_log::Decision;
@@ -23,7 +24,7 @@ use crate::{after_cursor, on_db};
 /// An order as shown in a list.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The shop's order number, else the shop's id, else our id.
     pub number: String,
     /// The shop's id.
@@ -68,7 +69,7 @@ impl Entry {
 
 #[derive(Queryable)]
 struct Row {
-    order_id: String,
+    order_id: OrderId,
     channel: String,
     status: Status,
     erp_reference: Option<String>,
@@ -92,7 +93,7 @@ impl Row {
             payment: badge::of_payment(order.gross(), paid, refunded),
             is_held: self.held,
             fulfilment: self.fulfilment,
-            number: names.into_iter().flatten().next().unwrap_or(&self.order_id).clone(),
+            number: names.into_iter().flatten().next().map_or(self.order_id.as_str(), String::as_str).to_owned(),
             customer: customer(&order),
             total: order
                 .gross()
@@ -121,7 +122,7 @@ pub fn customer(order: &Order) -> String {
 }
 
 /// Loads these orders, keyed by id.
-pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Entry>, DbError> {
+pub fn entries(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<HashMap<OrderId, Entry>, DbError> {
     let excerpt = excerpt(db);
     let rows: Vec<Row> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
@@ -144,23 +145,24 @@ pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<Str
 }
 
 /// Loads these orders in the order of `ids`.
-pub fn listed(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<Entry>, DbError> {
-    let names: Vec<&str> = ids.iter().map(String::as_str).collect();
+pub fn listed(db: &mut Db, tenant_id: &TenantId, ids: &[OrderId]) -> Result<Vec<Entry>, DbError> {
+    let names: Vec<&OrderId> = ids.iter().collect();
     let mut found = entries(db, tenant_id, &names)?;
     Ok(ids.iter().filter_map(|id| found.remove(id)).collect())
 }
 
 /// The ids of those orders that have an open issue.
-pub fn needing_attention(db: &mut Db, tenant_id: &str, orders: &[Entry]) -> Result<HashSet<String>, DbError> {
-    let ids: Vec<&str> = orders.iter().map(|order| order.order_id.as_str()).collect();
-    let unresolved: Vec<Option<String>> = on_db!(&mut *db, conn => Unprepared(operations::table
+pub fn needing_attention(db: &mut Db, tenant_id: &TenantId, orders: &[Entry]) -> Result<HashSet<OrderId>, DbError> {
+    let ids: Vec<&OrderId> = orders.iter().map(|order| &order.order_id).collect();
+    let unresolved: Vec<Option<OrderId>> = on_db!(&mut *db, conn => Unprepared(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq_any(&ids))
         .filter(sql::<Bool>(UNRESOLVED))
         .select(operations::order_id))
         .load(conn))?;
     // Our own id stands in for a missing external one.
-    let key = |order: &Entry| (order.channel.clone(), order.external_order_id.clone().or(Some(order.order_id.clone())));
+    let key =
+        |order: &Entry| (order.channel.clone(), order.external_order_id.clone().or(Some(order.order_id.to_string())));
     let (channels, external_ids): (HashSet<_>, Vec<_>) = orders.iter().map(key).unzip();
     let of_shops: Vec<(String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
@@ -174,24 +176,24 @@ pub fn needing_attention(db: &mut Db, tenant_id: &str, orders: &[Entry]) -> Resu
 }
 
 /// Loads an order's row.
-pub fn row(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<OrderRow>, DbError> {
+pub fn row(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<OrderRow>, DbError> {
     let row = orders::table.find((tenant_id, order_id));
     Ok(on_db!(db, conn => row.select(OrderRow::as_select()).first(conn).optional())?)
 }
 
 /// Loads an order with its lines.
-pub fn order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(OrderRow, Order)>, DbError> {
+pub fn order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<(OrderRow, Order)>, DbError> {
     row(db, tenant_id, order_id)?.map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
 }
 
 /// The id of an operation's order.
-pub fn order_of_operation(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<String>, DbError> {
+pub fn order_of_operation(db: &mut Db, tenant_id: &TenantId, operation_id: &str) -> Result<Option<OrderId>, DbError> {
     let row = operations::table.find((tenant_id, operation_id)).select(operations::order_id);
-    Ok(on_db!(db, conn => row.first::<Option<String>>(conn).optional())?.flatten())
+    Ok(on_db!(db, conn => row.first::<Option<OrderId>>(conn).optional())?.flatten())
 }
 
 /// What these shop issues are about, by issue id: the channel, and the shop's id of the order.
-pub fn shop_orders(db: &mut Db, tenant_id: &str, issue_ids: &[&str]) -> Result<HashMap<String, String>, DbError> {
+pub fn shop_orders(db: &mut Db, tenant_id: &TenantId, issue_ids: &[&str]) -> Result<HashMap<String, String>, DbError> {
     let rows: Vec<(String, String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(issues::issue_id.eq_any(issue_ids))
@@ -208,7 +210,12 @@ pub fn shop_orders(db: &mut Db, tenant_id: &str, issue_ids: &[&str]) -> Result<H
 pub type Decided = (Decision, String);
 
 /// Up to `limit` decisions of the tenant, newest first.
-pub fn decisions(db: &mut Db, tenant_id: &str, after: Option<&Cursor>, limit: i64) -> Result<Vec<Decided>, DbError> {
+pub fn decisions(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    after: Option<&Cursor>,
+    limit: i64,
+) -> Result<Vec<Decided>, DbError> {
     let target = operations::tenant_id
         .eq(interventions::tenant_id)
         .and(operations::operation_id.eq(interventions::target_operation_id));
@@ -238,7 +245,7 @@ pub struct Hour {
 
 /// Order counts since a time, by channel and hour. Only the 10,000 largest are returned, because
 /// clients can create any number of channels.
-pub fn hours(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<Hour>, DbError> {
+pub fn hours(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Vec<Hour>, DbError> {
     // Without the hint, SQLite would scan the whole index by channel.
     let (hour, index) = match db {
         Db::Postgres(_) | Db::Citus(_) => ("to_char(created_at, 'YYYY-MM-DD HH24')", ""),
@@ -263,7 +270,7 @@ pub fn hours(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<H
 /// Whether a channel had at least `least` orders in a period.
 pub fn sold(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     channel: &str,
     from: db::Timestamp,
     to: db::Timestamp,
@@ -286,7 +293,7 @@ pub fn sold(
 const SAMPLE: i64 = 2_000;
 
 /// How long the newest orders took from creation to delivery.
-pub fn delivery_times(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<TimeDelta>, DbError> {
+pub fn delivery_times(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Vec<TimeDelta>, DbError> {
     let found: Vec<(db::Timestamp, Option<db::Timestamp>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::created_at.ge(since))
@@ -300,7 +307,7 @@ pub fn delivery_times(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Res
 }
 
 /// The creation times of pending messages; a sample if there are many.
-pub fn waiting(db: &mut Db, tenant_id: &str) -> Result<Vec<db::Timestamp>, DbError> {
+pub fn waiting(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<db::Timestamp>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         // The predicate and sort order must match the index `outbox_by_due`. Otherwise another

@@ -15,6 +15,7 @@ use crate::api::http::trace_id::TraceId;
 use crate::api::http::{body, path};
 use crate::connectors::Gateways;
 use crate::db::{Db, DbError};
+use crate::id::TenantId;
 use crate::issues;
 use crate::problem::{Code, Problem};
 use crate::store::api_key::{Principal, session};
@@ -71,7 +72,7 @@ impl DeskContext {
     /// Runs a query for the tenant, and also loads the page layout.
     pub async fn read_with_layout<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&mut Db, &str) -> Result<T, DbError> + Send + 'static,
+        query: impl FnOnce(&mut Db, &TenantId) -> Result<T, DbError> + Send + 'static,
     ) -> Result<(Layout, T), Problem> {
         self.build_page(|db, tenant_id, layout| Ok((layout, query(db, tenant_id)?))).await
     }
@@ -80,14 +81,14 @@ impl DeskContext {
     /// it on the blocking thread, so that it does not stall an HTTP worker.
     pub async fn build_page<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&mut Db, &str, Layout) -> Result<T, DbError> + Send + 'static,
+        query: impl FnOnce(&mut Db, &TenantId, Layout) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
         // The length of this URL is capped, because it is repeated in each of possibly hundreds of
         // forms.
         let here = self.request.uri().path_and_query().map_or("/desk", |path| desk_path(path.as_str()));
         let who = self.who.clone();
         let [here, q, done] = [here, self.field("q"), self.field("done")].map(str::to_owned);
-        let read = move |db: &mut Db, of: &str| {
+        let read = move |db: &mut Db, of: &TenantId| {
             let layout = Layout::new(&who, &here, &q, &done, db.now()?, issues::tally(db, of, MAX_COUNT)?.count);
             query(db, of, layout)
         };
@@ -102,7 +103,7 @@ impl DeskContext {
     /// Runs a query for the tenant.
     pub async fn read<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&mut Db, &str) -> Result<T, DbError> + Send + 'static,
+        query: impl FnOnce(&mut Db, &TenantId) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
         let found = self.state.read(&self.who.tenant_id, query).await;
         found.map_err(|error| error.problem(&self.trace_id()))

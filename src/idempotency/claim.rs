@@ -11,6 +11,7 @@ use super::response::{CommandError, CommandOutput, Outcome, StoredResponse, oper
 use super::{RequestContext, difference};
 use crate::db::schema::{claims, operations};
 use crate::db::{Clock, Db, DbError, Timestamp};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::problem::{Code, Links, Problem, Storage};
 
@@ -24,7 +25,7 @@ pub struct Claim {
 #[derive(Insertable)]
 #[diesel(table_name = claims, treat_none_as_default_value = false)]
 struct NewClaim<'a> {
-    tenant_id: &'a str,
+    tenant_id: &'a TenantId,
     client_id: &'a str,
     command: &'a str,
     idempotency_key: &'a str,
@@ -65,7 +66,7 @@ pub struct ExistingClaim {
     fingerprint: String,
     operation_id: String,
     error: Option<String>,
-    order_id: Option<String>,
+    order_id: Option<OrderId>,
     resource: Option<String>,
     reply_status: i32,
     reply_content_type: String,
@@ -179,14 +180,14 @@ impl ExistingClaim {
 #[derive(Insertable)]
 #[diesel(table_name = operations, treat_none_as_default_value = false)]
 struct NewOperation {
-    tenant_id: String,
+    tenant_id: TenantId,
     operation_id: String,
     client_id: String,
     command: &'static str,
     idempotency_key: String,
     status: Status,
     error: Option<&'static str>,
-    order_id: Option<String>,
+    order_id: Option<OrderId>,
     resource: Option<String>,
     reply_status: i32,
     reply_content_type: String,
@@ -252,7 +253,7 @@ impl Claim {
 struct OperationResult {
     status: Status,
     error: Option<&'static str>,
-    order_id: Option<String>,
+    order_id: Option<OrderId>,
     resource: Option<String>,
 }
 
@@ -282,7 +283,7 @@ fn rejected(request: &RequestContext, problem: Problem) -> Result<(StoredRespons
 /// Derives the operation id: 128 bits of a SHA-256 over the length-prefixed arguments. A request
 /// can therefore link to its operation before that operation has committed.
 #[must_use]
-pub fn operation_id(tenant_id: &str, client_id: &str, command: &str, key: &str) -> String {
+pub fn operation_id(tenant_id: &TenantId, client_id: &str, command: &str, key: &str) -> String {
     let mut hash = Sha256::new();
     for part in ["operation:v1", tenant_id, client_id, command, key] {
         hash.update((part.len() as u64).to_be_bytes());
@@ -303,14 +304,14 @@ pub(crate) fn lock_timeout_as_held(request: &RequestContext, error: DbError) -> 
 /// Claims a random key and rolls back. After a lock timeout, success shows that a concurrent
 /// request held the caller's key; failure points to a table lock, a full disk or a read-only
 /// database.
-pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
+pub fn trial_write(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
     const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
     db.trial(LOCK_TIMEOUT, |db| claim_and_release(db, tenant_id))
 }
 
 /// Claims a random key and deletes the claim, so that the caller's COMMIT writes but changes
 /// nothing.
-pub fn claim_and_release(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
+pub fn claim_and_release(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
     // The space keeps this apart from every valid key.
     let key = format!("trial {}", uuid::Uuid::new_v4());
     let claim =

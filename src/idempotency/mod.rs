@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 
 pub mod claim;
 pub mod difference;
@@ -52,7 +53,7 @@ pub fn run(
 #[derive(Debug)]
 pub struct RequestContext {
     /// The tenant that owns the data.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The calling application. It keeps its idempotency keys when its credentials are rotated.
     pub client_id: String,
     /// The command name, such as `orders.create`.

@@ -6,6 +6,7 @@ use diesel::prelude::*;
 use super::Retention;
 use crate::db::schema::operations;
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::problem::Code;
 use crate::{on_db, text_enum};
 
@@ -45,7 +46,7 @@ pub(crate) fn retained() -> _ {
 /// starts the response TTL and the key retention.
 pub fn update(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     operation_ids: &[String],
     status: Status,
     error: Option<Code>,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::db::{self, DbError};
+use crate::id::OrderId;
 use crate::json::Json;
 use crate::problem::{Code, Links, Problem};
 
@@ -26,7 +27,7 @@ pub struct CommandOutput {
     /// The resource's path; also its `Location` when it was created.
     pub path: String,
     /// The order concerned, if any.
-    pub order_id: Option<String>,
+    pub order_id: Option<OrderId>,
     /// Whether the command enqueued a message: its operation is then `processing`, else
     /// `succeeded`.
     pub has_message: bool,

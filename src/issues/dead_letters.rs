@@ -12,6 +12,7 @@ use crate::connectors::MessageType;
 use crate::connectors::mapping::Source;
 use crate::db::schema::{attempts, operations, orders, outbox};
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::outbox::Kind;
 use crate::store::connection::outcome::Outcome;
@@ -54,7 +55,7 @@ pub struct DeadLetter {
     /// Which kind of entry it is.
     pub reason: Reason,
     /// The order that it is about.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The operation that an operator retries or resolves.
     pub operation_id: String,
     /// The kind of the message.
@@ -106,7 +107,7 @@ const REJECTED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NUL
 
 /// The `since` of a tenant's oldest entries, up to `most` of each kind. Without a limit, another
 /// tenant's backlog can make PostgreSQL read the whole table.
-pub fn oldest(db: &mut Db, tenant_id: &str, most: i64) -> Result<Vec<db::Timestamp>, DbError> {
+pub fn oldest(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Vec<db::Timestamp>, DbError> {
     let unresolved: Vec<db::Timestamp> = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
@@ -125,7 +126,7 @@ pub fn oldest(db: &mut Db, tenant_id: &str, most: i64) -> Result<Vec<db::Timesta
 }
 
 /// How many of a tenant's entries are refunds.
-pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
+pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     let unresolved: i64 = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
@@ -138,7 +139,7 @@ pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
 /// Up to `limit` dead letters of a tenant after the cursor `after`, newest first.
 pub fn list(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     after: Option<&DeadLetterCursor>,
     limit: i64,
 ) -> Result<Vec<DeadLetter>, DbError> {
@@ -146,7 +147,7 @@ pub fn list(
 }
 
 /// The entries of one order, newest first.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<DeadLetter>, DbError> {
+pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<DeadLetter>, DbError> {
     read(db, tenant_id, Filter { after: None, order_id: Some(order_id), limit: i64::MAX })
 }
 
@@ -154,11 +155,11 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Dead
 #[derive(Clone, Copy, Debug)]
 struct Filter<'a> {
     after: Option<&'a DeadLetterCursor>,
-    order_id: Option<&'a str>,
+    order_id: Option<&'a OrderId>,
     limit: i64,
 }
 
-fn read(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<DeadLetter>, DbError> {
+fn read(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Result<Vec<DeadLetter>, DbError> {
     let mut found = unresolved(db, tenant_id, selection)?;
     found.extend(rejected(db, tenant_id, selection)?);
     found.sort_unstable_by(|one, other| (other.since, &other.operation_id).cmp(&(one.since, &one.operation_id)));
@@ -179,11 +180,11 @@ struct Found {
     since: db::Timestamp,
     reason: Reason,
     operation_id: String,
-    order_id: String,
+    order_id: OrderId,
 }
 
-fn unresolved(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
-    let rows: Vec<(db::Timestamp, String, Option<String>)> = on_db!(db, conn => {
+fn unresolved(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
+    let rows: Vec<(db::Timestamp, String, Option<OrderId>)> = on_db!(db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(UNRESOLVED))
@@ -205,8 +206,8 @@ fn unresolved(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec
     Ok(found.collect())
 }
 
-fn rejected(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
-    let rows: Vec<(db::Timestamp, String, String)> = on_db!(db, conn => {
+fn rejected(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
+    let rows: Vec<(db::Timestamp, String, OrderId)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(REJECTED))
@@ -235,7 +236,7 @@ fn rejected(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<F
 type Message = (Kind, Option<db::Timestamp>, i32, Option<Outcome>, Option<String>, Option<String>);
 
 /// The messages of these operations.
-fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<HashMap<String, Message>, DbError> {
+fn messages(db: &mut Db, tenant_id: &TenantId, operation_ids: &[&str]) -> Result<HashMap<String, Message>, DbError> {
     let last_attempt = attempts::tenant_id
         .eq(outbox::tenant_id)
         .and(attempts::message_id.eq(outbox::message_id))

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::outbox;
 use crate::store::connection::{self, Connection, Destination, NO_ERP};
 use crate::store::shop::stock_syncs::{self, StockSync};
@@ -106,7 +107,7 @@ pub struct Health {
 }
 
 /// The health of a tenant's connections: the ERP, each shop's, then the mail server.
-pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Health>, DbError> {
+pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Health>, DbError> {
     let connections = connection::all(db, tenant_id)?;
     let shops = shop::of_tenant(db, tenant_id)?;
     let mut all = vec![outgoing(db, tenant_id, Destination::Erp, &connections)?];
@@ -125,7 +126,12 @@ pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Health>, DbError> {
     Ok(all)
 }
 
-fn outgoing(db: &mut Db, tenant_id: &str, destination: Destination, all: &[Connection]) -> Result<Health, DbError> {
+fn outgoing(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+    all: &[Connection],
+) -> Result<Health, DbError> {
     let backlog = outbox::count_pending(db, tenant_id, destination)?;
     let unused = Health::new(ConnectionId::Outgoing(destination), State::NotUsed, Some(backlog));
     let connection = match all.iter().find(|connection| connection.destination == destination) {

@@ -5,6 +5,7 @@
 //! on the connections.
 
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 
 mod code;
 pub mod dead_letters;
@@ -44,7 +45,7 @@ impl OpenIssue {
 /// Up to `limit` issues of a tenant after the position `after`, newest first.
 pub fn list(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     after: Option<(Timestamp, &str)>,
     limit: i64,
 ) -> Result<Vec<OpenIssue>, DbError> {
@@ -81,12 +82,12 @@ pub struct Tally {
 }
 
 /// Counts a tenant's issues, up to `most`.
-pub fn tally(db: &mut Db, tenant_id: &str, most: i64) -> Result<Tally, DbError> {
+pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbError> {
     let since = [dead_letters::oldest(db, tenant_id, most)?, stored::oldest(db, tenant_id, most)?].concat();
     Ok(Tally { count: i64::try_from(since.len()).unwrap_or(most).min(most), oldest: since.into_iter().min() })
 }
 
 /// How many issues are only about refunds. The customer has the money, so they are less urgent.
-pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
+pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     Ok(dead_letters::count_refunds(db, tenant_id)? + stored::count_refunds(db, tenant_id)?)
 }

@@ -10,6 +10,7 @@ use super::stored::{Row, delete, evaluate_again, insert, is_open, rows_of_order,
 use super::{Issue, IssueCode, State};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::money::Currency;
 use crate::on_db;
 use crate::store::order::{self, CancelledBy, OrderRow, Status};
@@ -20,7 +21,7 @@ use crate::store::shop::events::{Event, Source};
 /// an operator has closed stays closed. The order's row must be locked.
 pub fn set(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     order: &OrderRow,
     replaced: &[IssueCode],
     raised: &[Issue],
@@ -65,7 +66,7 @@ fn summary(order: &OrderRow) -> Result<Summary, DbError> {
 /// Raises or ends [`IssueCode::PaidNotRefunded`], after a change of the order in this transaction.
 ///
 /// A shop that cancels a paid order has decided about the money itself.
-pub fn review_money(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), DbError> {
+pub fn review_money(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<(), DbError> {
     let Some(order) = order::lock(db, tenant_id, order_id)? else { return Ok(()) };
     let (paid, refunded) = order.paid_and_refunded()?;
     let gross = order::read::<Order>(&order.document)?.gross().unwrap_or(paid);

@@ -16,6 +16,7 @@ use diesel::sql_types::{Bool, Integer};
 use super::{Issue, IssueCode, Params};
 use crate::db::schema::{issues, operations, orders};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::store::order::OrderRow;
 use crate::store::shop::events::{self, Event, Source, of_order};
 use crate::store::shop::{self, OrderKey, Shop, snapshots};
@@ -34,7 +35,7 @@ text_enum! {
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]
 #[diesel(table_name = issues, treat_none_as_default_value = false)]
 pub(super) struct Row {
-    pub(super) tenant_id: String,
+    pub(super) tenant_id: TenantId,
     pub(super) issue_id: String,
     pub(super) channel: String,
     pub(super) external_order_id: Option<String>,
@@ -193,7 +194,7 @@ pub enum Resolution {
 /// not open. What is closed is remembered for at least `retention`.
 pub fn resolve(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     issue_id: &str,
     resolution: Resolution,
     retention: Duration,
@@ -259,14 +260,14 @@ fn close(db: &mut Db, row: &Row, forget_at: Timestamp) -> Result<bool, DbError> 
 }
 
 /// Whether an order has an issue with this code, open or closed.
-pub fn exists_for(db: &mut Db, tenant_id: &str, order: &OrderRow, code: IssueCode) -> Result<bool, DbError> {
+pub fn exists_for(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, code: IssueCode) -> Result<bool, DbError> {
     let Some(key) = OrderKey::of(tenant_id, order) else { return Ok(false) };
     let found = of_order!(issues, key).filter(issues::code.eq(code));
     Ok(on_db!(db, conn => diesel::select(exists(found)).get_result(conn))?)
 }
 
 /// Has an order evaluated again if it has an issue with this code, whose cause may be gone now.
-pub fn recheck_if(db: &mut Db, tenant_id: &str, order: &OrderRow, code: IssueCode) -> Result<(), DbError> {
+pub fn recheck_if(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, code: IssueCode) -> Result<(), DbError> {
     match OrderKey::of(tenant_id, order) {
         Some(key) if exists_for(db, tenant_id, order, code)? => {
             events::enqueue(db, &key, Source::Recheck, String::new())
@@ -277,7 +278,12 @@ pub fn recheck_if(db: &mut Db, tenant_id: &str, order: &OrderRow, code: IssueCod
 
 /// Handles the ERP's rejection of a cancellation. A shop does not read its operations, so if the
 /// cancellation was the shop's, this is the only way for anyone to learn of it.
-pub fn on_cancel_rejected(db: &mut Db, tenant_id: &str, order: &OrderRow, operation_id: &str) -> Result<(), DbError> {
+pub fn on_cancel_rejected(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    operation_id: &str,
+) -> Result<(), DbError> {
     let Some(key) = OrderKey::of(tenant_id, order) else { return Ok(()) };
     if shop::find(db, tenant_id, &key.channel)?.is_none() {
         return Ok(());
@@ -309,7 +315,7 @@ pub fn changed_orders(db: &mut Db) -> Result<Vec<OrderKey>, DbError> {
         .filter(orders::external_order_id.eq(issues::external_order_id))
         .filter(orders::updated_at.gt(issues::checked_at))
         .filter(orders::updated_at.le(now));
-    let found: Vec<(String, String, String)> = on_db!(db, conn => issues::table
+    let found: Vec<(TenantId, String, String)> = on_db!(db, conn => issues::table
         .filter(is_open())
         .filter(exists(changed))
         .select((issues::tenant_id, issues::channel, issues::external_order_id.assume_not_null()))
@@ -357,7 +363,7 @@ pub struct ShopIssues {
     /// The shop's id of the order.
     pub external_order_id: Option<String>,
     /// Our id of the order, if it was imported.
-    pub order_id: Option<String>,
+    pub order_id: Option<OrderId>,
     /// The issues, never empty: those about refunds last, otherwise oldest first.
     pub issues: Vec<Issue>,
     /// How an operator recognises the order.
@@ -388,7 +394,7 @@ impl ShopIssues {
 /// should hold a snapshot, because this takes several queries.
 pub fn list(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     after: Option<(Timestamp, &str)>,
     limit: i64,
 ) -> Result<Vec<ShopIssues>, DbError> {
@@ -416,7 +422,7 @@ pub fn open_of_order(db: &mut Db, key: &OrderKey) -> Result<Option<ShopIssues>, 
 }
 
 /// The entries that these issues represent.
-fn entries(db: &mut Db, tenant_id: &str, newest: &[Row]) -> Result<Vec<ShopIssues>, DbError> {
+fn entries(db: &mut Db, tenant_id: &TenantId, newest: &[Row]) -> Result<Vec<ShopIssues>, DbError> {
     let channels: BTreeSet<&str> = newest.iter().map(|row| row.channel.as_str()).collect();
     let ids: Vec<&str> = newest.iter().filter_map(|row| row.external_order_id.as_deref()).collect();
     let mut open: Vec<Row> = on_db!(&mut *db, conn => Unprepared(issues::table
@@ -426,14 +432,14 @@ fn entries(db: &mut Db, tenant_id: &str, newest: &[Row]) -> Result<Vec<ShopIssue
         .select(Row::as_select()))
         .load(conn))?;
     open.sort_by_key(|row| (IssueCode::REFUNDS.contains(&row.code), row.created_at));
-    let mut order_ids: Vec<((String, Option<String>), String)> = on_db!(&mut *db, conn => Unprepared(orders::table
+    let mut order_ids: Vec<((String, Option<String>), OrderId)> = on_db!(&mut *db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq_any(&channels))
         .filter(orders::external_order_id.eq_any(&ids))
         .select(((orders::channel, orders::external_order_id), orders::order_id)))
         .load(conn))?;
     // See `OrderKey::of_issues`.
-    let without_external_id: Vec<((String, Option<String>), String)> = on_db!(db, conn => Unprepared(orders::table
+    let without_external_id: Vec<((String, Option<String>), OrderId)> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(&ids))
         .filter(orders::external_order_id.is_null())
@@ -464,7 +470,7 @@ fn entries(db: &mut Db, tenant_id: &str, newest: &[Row]) -> Result<Vec<ShopIssue
 }
 
 /// The `since` of a tenant's oldest `limit` entries.
-pub fn oldest(db: &mut Db, tenant_id: &str, limit: i64) -> Result<Vec<Timestamp>, DbError> {
+pub fn oldest(db: &mut Db, tenant_id: &TenantId, limit: i64) -> Result<Vec<Timestamp>, DbError> {
     Ok(on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
@@ -476,7 +482,7 @@ pub fn oldest(db: &mut Db, tenant_id: &str, limit: i64) -> Result<Vec<Timestamp>
 }
 
 /// How many entries of a tenant are about refunds only.
-pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
+pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     let open: Vec<((String, Option<String>), IssueCode)> = on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())

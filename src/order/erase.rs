@@ -9,6 +9,7 @@ use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 use crate::body::Body;
 use crate::db::schema::{attempts, interventions, operations, order_names, orders, outbox};
 use crate::db::{self, Db, DbError, LOCK_WAIT};
+use crate::id::{OrderId, TenantId};
 use crate::outbox::{self as messages, Kind, State};
 use crate::store::audit_log::{self, Entry};
 use crate::store::order::{self, OrderRow};
@@ -21,7 +22,7 @@ use crate::{email, issues, on_db};
 #[derive(Clone, Copy, Debug)]
 pub enum Target<'a> {
     /// One order, by its id.
-    Order(&'a str),
+    Order(&'a OrderId),
     /// All orders of a customer, by the shop's customer id or by email address.
     Customer(&'a str),
 }
@@ -50,7 +51,7 @@ pub enum EraseError {
 ///
 /// # Errors
 /// An [`EraseError`]; nothing has changed.
-pub fn erase(db: &mut Db, tenant_id: &str, target: Target<'_>, reason: &str) -> Result<usize, EraseError> {
+pub fn erase(db: &mut Db, tenant_id: &TenantId, target: Target<'_>, reason: &str) -> Result<usize, EraseError> {
     db.transaction(LOCK_WAIT, |db| {
         if let Target::Customer(customer) = target
             && customer.contains('@')
@@ -59,12 +60,12 @@ pub fn erase(db: &mut Db, tenant_id: &str, target: Target<'_>, reason: &str) -> 
             return Ok(Err(EraseError::Open { order_id, why: UNPROCESSED_EVENT.to_owned() }));
         }
         let found = find(db, tenant_id, target)?;
-        let order_ids: Vec<&str> = found.iter().map(String::as_str).collect();
+        let order_ids: Vec<&OrderId> = found.iter().collect();
         // Every command locks an order before it enqueues a message for it.
         let orders = order::lock_all(db, tenant_id, &order_ids)?;
         for order in &orders {
             if let Some(why) = pending_work(db, tenant_id, order)? {
-                return Ok(Err(EraseError::Open { order_id: order.order_id.clone(), why }));
+                return Ok(Err(EraseError::Open { order_id: order.order_id.to_string(), why }));
             }
         }
         let now = db.now()?;
@@ -86,9 +87,9 @@ const ERASE: &str = "erase";
 
 const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
 
-fn find(db: &mut Db, tenant_id: &str, target: Target<'_>) -> Result<Vec<String>, DbError> {
+fn find(db: &mut Db, tenant_id: &TenantId, target: Target<'_>) -> Result<Vec<OrderId>, DbError> {
     let customer = match target {
-        Target::Order(order_id) => return Ok(vec![order_id.to_owned()]),
+        Target::Order(order_id) => return Ok(vec![order_id.clone()]),
         Target::Customer(customer) => customer,
     };
     // `order_names` also holds names and numbers, which must not match, so only email addresses are
@@ -100,20 +101,20 @@ fn find(db: &mut Db, tenant_id: &str, target: Target<'_>) -> Result<Vec<String>,
             .filter(orders::tenant_id.eq(tenant_id))
             .filter(orders::customer_id.eq(id))
             .select(orders::order_id)
-            .load::<String>(conn))?);
+            .load::<OrderId>(conn))?);
     }
     for address in addresses {
         found.extend(on_db!(&mut *db, conn => order_names::table
             .filter(order_names::tenant_id.eq(tenant_id))
             .filter(order_names::name.eq(address))
             .select(order_names::order_id)
-            .load::<String>(conn))?);
+            .load::<OrderId>(conn))?);
     }
     Ok(found.into_iter().collect())
 }
 
 /// Describes what is still pending for an order, if anything.
-fn pending_work(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option<String>, DbError> {
+fn pending_work(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<Option<String>, DbError> {
     if order.has_open_rejection() {
         return Ok(Some("the ERP rejected it, and no operator has resolved that yet".to_owned()));
     }
@@ -138,7 +139,7 @@ fn is_in_progress(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
 
 /// Removes personal data from the order, and marks it as erased so that no later update restores
 /// it.
-fn erase_content(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
+fn erase_content(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
     let kept = anonymize(order::whole(db, tenant_id, order)?);
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((
@@ -155,7 +156,7 @@ fn erase_content(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Timest
 /// Removes tracking numbers from the shipments and free text from the refunds.
 fn erase_shipments_and_refunds(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     order: &OrderRow,
     now: db::Timestamp,
 ) -> Result<(), DbError> {
@@ -241,7 +242,7 @@ fn country_only(address: Address) -> Address {
 
 /// Removes message payloads, remote error messages and operators' reasons, any of which may name
 /// the customer. Times and outcomes are kept.
-fn erase_free_text(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), DbError> {
+fn erase_free_text(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<(), DbError> {
     let enqueued: Vec<(String, String, db::Timestamp)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
@@ -279,7 +280,13 @@ fn erase_free_text(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(),
 }
 
 /// Writes the audit log entry. Its target is the order, whose operations may have been deleted.
-fn audit(db: &mut Db, tenant_id: &str, order_id: &str, reason: &str, now: db::Timestamp) -> Result<(), DbError> {
+fn audit(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    reason: &str,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let id = uuid::Uuid::new_v4().simple().to_string();
     let entry = Entry {
         tenant_id,

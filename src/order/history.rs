@@ -11,6 +11,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::{messages, operations, orders, outbox, payments};
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::{Status, retained};
 use crate::on_db;
 use crate::outbox::{Kind, attempt};
@@ -104,7 +105,7 @@ pub enum EventData {
 }
 
 /// The events of an order, oldest first, or `None` if the order does not exist.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Vec<Event>>, DbError> {
+pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<Vec<Event>>, DbError> {
     db.snapshot(|db| {
         let order = orders::table.find((tenant_id, order_id));
         let order_exists: bool = on_db!(&mut *db, conn => diesel::select(exists(order)).get_result(conn))?;
@@ -137,7 +138,7 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<V
 /// number.
 const MAX_EVENTS: i64 = 500;
 
-fn commands(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
+fn commands(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
     let rows: Vec<(db::Timestamp, String, String, String, Status, Option<String>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(order_id))
@@ -161,7 +162,7 @@ fn commands(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, 
     Ok(rows.into_iter().rev().map(event).collect())
 }
 
-fn payments(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
+fn payments(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
     let rows: Vec<PaymentRow> = on_db!(db, conn => payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
@@ -177,7 +178,7 @@ fn payments(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, 
     rows.into_iter().rev().map(event).collect()
 }
 
-fn refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
+fn refunds(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
     let rows = refund::of_order(db, tenant_id, order_id)?.into_iter();
     rows.map(|row| {
         let refund = order::read(&row.document)?;
@@ -187,7 +188,7 @@ fn refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, D
     .collect()
 }
 
-fn shipments(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>, DbError> {
+fn shipments(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
     let rows = shipment::of_orders(db, tenant_id, &[order_id])?.into_iter();
     rows.map(|row| {
         let shipment = order::read(&row.document)?;
@@ -198,7 +199,7 @@ fn shipments(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Event>,
 }
 
 /// The emails that these operations queued. An email shares its id with its outbox message.
-fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
+fn mails(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
     let rows: Vec<Message> = on_db!(db, conn => messages::table
         .inner_join(outbox::table.on(outbox::tenant_id
             .eq(messages::tenant_id)
@@ -221,7 +222,7 @@ fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<E
     Ok(rows.into_iter().map(event).collect())
 }
 
-fn attempts(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
+fn attempts(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
     let sent: Vec<(String, String, Kind)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))

@@ -9,6 +9,7 @@ use model::order::diff;
 use crate::connectors::{Content, MessageType, ShopMessage};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
+use crate::id::TenantId;
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Issue, IssueCode, of_erp};
@@ -45,7 +46,7 @@ pub fn announce_cancellation(db: &mut Db, cause: Cause<'_>, order: &OrderRow) ->
 /// Withdraws the pending notification of a cancellation, which would cancel a reopened order in the
 /// shop again.
 pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), DbError> {
-    let tenant_id = tx.request.tenant_id.as_str();
+    let tenant_id = &tx.request.tenant_id;
     let operation_ids: Vec<String> = on_db!(&mut *tx.db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
@@ -67,7 +68,7 @@ pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), Db
 
 /// Whether it is certain that the ERP never got the order. Without its messages, which expire,
 /// that is not.
-pub fn was_never_exported(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+pub fn was_never_exported(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     let states = states(db, tenant_id, order, &Kind::exports())?;
     Ok(order.erp_reference.is_none()
         && !states.is_empty()
@@ -75,24 +76,24 @@ pub fn was_never_exported(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Res
 }
 
 /// Whether the ERP has yet to apply a reopening or an amendment of the order.
-pub fn has_pending_change(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+pub fn has_pending_change(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     let kinds = [MessageType::OrderReopened, MessageType::OrderAmended].map(Kind::Erp);
     Ok(states(db, tenant_id, order, &kinds)?.iter().any(|state| State::open().contains(state)))
 }
 
 /// Whether the ERP has yet to withdraw a refund of the order. An amendment overtakes that message,
 /// which would then restore the quantities from before the amendment.
-pub fn has_pending_withdrawal(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+pub fn has_pending_withdrawal(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     let kinds = [Kind::Erp(MessageType::RefundWithdrawn)];
     Ok(states(db, tenant_id, order, &kinds)?.iter().any(|state| State::open().contains(state)))
 }
 
 /// Whether a refund of the order needs an operator.
-pub fn has_dead_letter_refund(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+pub fn has_dead_letter_refund(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     Ok(states(db, tenant_id, order, &[Kind::Erp(MessageType::RefundCreated)])?.contains(&State::DeadLetter))
 }
 
-fn states(db: &mut Db, tenant_id: &str, order: &OrderRow, kinds: &[Kind]) -> Result<Vec<State>, DbError> {
+fn states(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, kinds: &[Kind]) -> Result<Vec<State>, DbError> {
     Ok(on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
@@ -119,7 +120,7 @@ pub(crate) fn fetch_before_export(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(
 /// Raises the issue of an amendment that the ERP rejected, with the old and the new values.
 pub(crate) fn report_rejected_change(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     message_id: &str,
     order: &OrderRow,
     reason: &str,

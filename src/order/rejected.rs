@@ -43,7 +43,7 @@ pub fn give_up(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
 /// Requeues the messages that were held back by the rejection, and any shop payment that arrived
 /// since.
 fn release_held_back(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
-    let tenant_id = tx.request.tenant_id.as_str();
+    let tenant_id = &tx.request.tenant_id;
     issues::recheck_if(tx.db, tenant_id, rejected, IssueCode::PaymentAwaitingOrder)?;
     let released = outbox::move_all(tx.db, tenant_id, &rejected.order_id, State::DeadLetter, State::Waiting)?;
     operation::update(tx.db, tenant_id, &released, operation::Status::Processing, None, tx.request.retention, tx.now)

@@ -11,6 +11,7 @@ use super::lifecycle;
 use crate::connectors::{Failure, MessageType};
 use crate::db::schema::orders;
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
 use crate::outbox::{self, Kind, State, ordering};
@@ -23,7 +24,7 @@ use crate::{issues, on_db};
 /// A message with a new state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Transition<'a> {
-    pub(crate) tenant_id: &'a str,
+    pub(crate) tenant_id: &'a TenantId,
     /// The order that the message is about. Its row is locked.
     pub(crate) order: &'a OrderRow,
     /// The operation that the message belongs to.
@@ -80,7 +81,7 @@ pub(crate) fn apply(
     let may_be_followed =
         |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_export();
     let followed = transitions.iter().filter(may_be_followed);
-    let order_ids: Vec<&str> = followed.map(|transition| transition.order.order_id.as_str()).collect();
+    let order_ids: Vec<&OrderId> = followed.map(|transition| &transition.order.order_id).collect();
     for destination in destination.sharing() {
         // A delivered order or payment also unblocks its refunds.
         ordering::make_next_due(db, tenant_id, destination, &order_ids, now)?;
@@ -92,16 +93,16 @@ pub(crate) fn apply(
 /// backlog consists mostly of these.
 fn confirm_orders(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     transitions: &[Transition<'_>],
     now: db::Timestamp,
 ) -> Result<(), DbError> {
     type Name<'a, DB> = Box<dyn BoxableExpression<orders::table, DB, SqlType = Nullable<Text>> + 'a>;
-    let delivered: Vec<(&str, Option<&str>)> = transitions
+    let delivered: Vec<(&OrderId, Option<&str>)> = transitions
         .iter()
         .filter(|transition| transition.state == State::Delivered && transition.kind.is_export())
         .filter(|delivered| delivered.order.status == order::Status::Accepted || delivered.erp_reference.is_some())
-        .map(|delivered| (delivered.order.order_id.as_str(), delivered.erp_reference))
+        .map(|delivered| (&delivered.order.order_id, delivered.erp_reference))
         .collect();
     if delivered.is_empty() {
         return Ok(());
@@ -175,7 +176,7 @@ fn of_mail(status: Status) -> mail::Status {
 /// A locked order, and what is needed to update it.
 struct Context<'a> {
     db: &'a mut Db,
-    tenant_id: &'a str,
+    tenant_id: &'a TenantId,
     order: &'a OrderRow,
     trace_id: &'a str,
     retention: Retention,
@@ -261,10 +262,10 @@ impl Context<'_> {
             return Ok(());
         }
         if given_up_at.is_some() {
-            outbox::withdraw_refunds(self.db, self.tenant_id, self.order.order_id.as_str(), self.retention, self.now)?;
+            outbox::withdraw_refunds(self.db, self.tenant_id, &self.order.order_id, self.retention, self.now)?;
         }
         let held_back =
-            outbox::move_all(self.db, self.tenant_id, self.order.order_id.as_str(), State::Waiting, State::DeadLetter)?;
+            outbox::move_all(self.db, self.tenant_id, &self.order.order_id, State::Waiting, State::DeadLetter)?;
         self.update(&held_back, Status::Unresolved, None)?;
         let change =
             Change { status: Some(order::Status::Rejected), given_up_at: Some(given_up_at), ..Change::default() };

@@ -6,6 +6,7 @@ use diesel::sql_types;
 use super::message::Leased;
 use crate::db::schema::{attempts, outbox};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
+use crate::id::TenantId;
 use crate::store::connection::outcome::{self, Failure, MAX_DETAIL, Outcome, Receipt};
 use crate::{on_db, text_enum};
 
@@ -66,7 +67,7 @@ impl Ending {
 }
 
 /// Inserts an attempt for each message. The caller has already incremented `outbox.attempts`.
-pub(crate) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: Timestamp) -> Result<(), DbError> {
+pub(crate) fn begin(db: &mut Db, tenant_id: &TenantId, message_ids: &[String], now: Timestamp) -> Result<(), DbError> {
     let now = now.into_sql::<sql_types::Timestamp>();
     on_db!(db, conn => Unprepared(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -87,7 +88,7 @@ pub(crate) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: T
 /// Ends the running attempt of each message.
 pub(crate) fn end(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     message_ids: &[String],
     ending: &Ending,
     now: Timestamp,
@@ -145,7 +146,7 @@ pub(crate) fn prune(db: &mut Db, leased: &Leased) -> Result<(), DbError> {
 }
 
 /// The latest attempts of these messages, oldest first: up to 100 per message, and 500 in total.
-pub fn of_messages(db: &mut Db, tenant_id: &str, message_ids: &[String]) -> Result<Vec<Attempt>, DbError> {
+pub fn of_messages(db: &mut Db, tenant_id: &TenantId, message_ids: &[String]) -> Result<Vec<Attempt>, DbError> {
     let per_message = (MAX_LISTED / i32::try_from(message_ids.len().max(1)).unwrap_or(i32::MAX)).clamp(1, KEPT);
     let its_message = outbox::tenant_id.eq(attempts::tenant_id).and(outbox::message_id.eq(attempts::message_id));
     let rows = on_db!(db, conn => attempts::table

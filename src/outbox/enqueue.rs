@@ -12,6 +12,7 @@ use super::message::{Kind, PENDING, State};
 use crate::connectors::{self, MessageType, Notice, ShopMessage};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{RequestContext, Retention, operation};
 use crate::json::Json;
@@ -24,7 +25,7 @@ use crate::telemetry::trace::traceparent;
 #[derive(Clone, Copy, Debug)]
 pub struct Cause<'a> {
     /// The tenant whose queue gets the message.
-    pub tenant_id: &'a str,
+    pub tenant_id: &'a TenantId,
     /// The operation that the message completes. It has at most one message of each kind.
     pub operation_id: &'a str,
     /// The W3C trace id that the delivery continues.
@@ -71,7 +72,7 @@ pub fn enqueue_refund(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: N
 }
 
 /// Whether an order that has since been cancelled or rejected ever reached the ERP.
-fn was_exported(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+fn was_exported(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     if order.erp_reference.is_some() {
         return Ok(true);
     }
@@ -87,7 +88,7 @@ fn was_exported(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, 
 }
 
 /// Whether an export of the order is waiting, in flight, or a dead letter.
-pub fn has_open_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, DbError> {
+pub fn has_open_export(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<bool, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -128,7 +129,7 @@ pub fn enqueue_order(
     db: &mut Db,
     cause: Cause<'_>,
     message_type: MessageType,
-    order_id: &str,
+    order_id: &OrderId,
     order: &Order,
 ) -> Result<bool, DbError> {
     if !cause.has_erp {
@@ -149,12 +150,12 @@ pub fn enqueue_order(
 #[derive(Insertable)]
 #[diesel(table_name = outbox, treat_none_as_default_value = false)]
 struct NewMessage {
-    tenant_id: String,
+    tenant_id: TenantId,
     message_id: String,
     operation_id: String,
     destination: Destination,
     kind: Kind,
-    order_id: String,
+    order_id: OrderId,
     position: i64,
     state: State,
     payload: String,
@@ -168,7 +169,7 @@ struct NewMessage {
 /// The order that a new message is about.
 #[derive(Clone, Copy)]
 struct Subject<'a> {
-    order_id: &'a str,
+    order_id: &'a OrderId,
     reference: &'a str,
     /// Orders the messages of one order and destination.
     position: i64,
@@ -194,12 +195,12 @@ fn append(
     let Subject { order_id, reference, position } = subject;
     let message_id = new_message_id();
     let row = NewMessage {
-        tenant_id: cause.tenant_id.to_owned(),
+        tenant_id: cause.tenant_id.clone(),
         message_id: message_id.clone(),
         operation_id: cause.operation_id.to_owned(),
         destination,
         kind,
-        order_id: order_id.to_owned(),
+        order_id: order_id.clone(),
         position,
         state: State::Waiting,
         payload: payload(kind, order_id, reference, cause.now, content),
@@ -222,7 +223,7 @@ fn new_message_id() -> String {
 #[must_use]
 pub fn payload(
     kind: Kind,
-    order_id: &str,
+    order_id: &OrderId,
     reference: &str,
     occurred_at: db::Timestamp,
     content: &[(&str, Json)],
@@ -240,7 +241,7 @@ pub fn payload(
 /// Withdraws the export of an order that the ERP certainly does not have, and returns its operation
 /// id. Returns `None` if there is no open export, or the ERP may have it. The order's row must be
 /// locked.
-pub fn withdraw_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<String>, DbError> {
+pub fn withdraw_export(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<String>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let exports = Kind::exports();
     // A relay may be leasing this row at the same moment. Whichever updates it first wins.
@@ -258,7 +259,7 @@ pub fn withdraw_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<O
 
 /// Withdraws the remaining ERP messages of an order that the ERP will never get. Returns the
 /// operation id and the kind of each. The order's row must be locked.
-pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<(String, String)>, DbError> {
+pub fn withdraw_rest(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<(String, String)>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let rows = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -275,8 +276,8 @@ pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec
 /// The order's row must be locked.
 pub fn withdraw_refunds(
     db: &mut Db,
-    tenant_id: &str,
-    order_id: &str,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
     retention: Retention,
     now: db::Timestamp,
 ) -> Result<(), DbError> {
@@ -294,7 +295,13 @@ pub fn withdraw_refunds(
 /// Moves an order's ERP messages from one state to another, and returns their operation ids. They
 /// are held back when the ERP rejects the order, and released by its next export. The order's row
 /// must be locked.
-pub fn move_all(db: &mut Db, tenant_id: &str, order_id: &str, from: State, to: State) -> Result<Vec<String>, DbError> {
+pub fn move_all(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    from: State,
+    to: State,
+) -> Result<Vec<String>, DbError> {
     let operation_ids = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -307,7 +314,7 @@ pub fn move_all(db: &mut Db, tenant_id: &str, order_id: &str, from: State, to: S
 }
 
 /// The number of waiting messages in a queue.
-pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<i64, DbError> {
+pub fn waiting(db: &mut Db, tenant_id: &TenantId, destination: Destination) -> Result<i64, DbError> {
     let waiting = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::destination.eq(destination))
@@ -318,7 +325,7 @@ pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result
 }
 
 /// The number of messages that wait for a connection or are in flight.
-pub fn count_pending(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<i64, DbError> {
+pub fn count_pending(db: &mut Db, tenant_id: &TenantId, destination: Destination) -> Result<i64, DbError> {
     let count = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::destination.eq_any(destination.sharing()))
@@ -331,7 +338,7 @@ pub fn count_pending(db: &mut Db, tenant_id: &str, destination: Destination) -> 
 /// Since when a message has been due in a queue that has no connection.
 pub fn oldest_pending(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     destination: Destination,
 ) -> Result<Option<db::Timestamp>, DbError> {
     let oldest = on_db!(db, conn => outbox::table
@@ -348,7 +355,7 @@ pub fn oldest_pending(
 #[derive(Debug, Queryable)]
 pub struct Backlog {
     /// The tenant that owns the queue.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The destination, as text because a newer version may know more of them.
     pub destination: String,
     /// How many messages are waiting or in flight.
@@ -370,12 +377,12 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
 /// Enqueues a copy of a finished message for another operation. The copy starts with an unknown
 /// outcome, so it is looked up before it is sent. The order's row must be locked.
 pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbError> {
-    let (kind, destination, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table
+    let (kind, destination, order_id, position, payload): (Kind, Destination, OrderId, i64, String) = on_db!(&mut *db, conn => outbox::table
         .find((cause.tenant_id, message_id))
         .select((outbox::kind, outbox::destination, outbox::order_id, outbox::position, outbox::payload))
         .first(conn))?;
     let row = NewMessage {
-        tenant_id: cause.tenant_id.to_owned(),
+        tenant_id: cause.tenant_id.clone(),
         message_id: new_message_id(),
         operation_id: cause.operation_id.to_owned(),
         destination,
@@ -395,7 +402,7 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
 
 /// Deletes the messages of expired operations, because a reused key gets the same operation id. A
 /// message that is still open is detached instead, so that it cannot be lost.
-pub fn delete_expired(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<(), DbError> {
+pub fn delete_expired(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<(), DbError> {
     let open = State::open();
     on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))

@@ -9,6 +9,7 @@ use diesel::sql_types::Text;
 
 use crate::connectors::MessageType;
 use crate::db::Timestamp;
+use crate::id::{OrderId, TenantId};
 use crate::store::connection::Destination;
 use crate::{text_column, text_enum};
 
@@ -124,7 +125,7 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
     /// The tenant whose connection delivers the messages.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Where the messages go.
     pub destination: Destination,
 }
@@ -140,7 +141,7 @@ impl fmt::Display for Queue {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct Leased {
     /// The tenant whose connection delivers the message.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The message id, which is the same in every attempt.
     pub message_id: String,
     /// The operation that the message completes.
@@ -150,7 +151,7 @@ pub struct Leased {
     /// Where it goes.
     pub destination: Destination,
     /// The order that it is about.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The JSON text to send.
     pub payload: String,
     /// The W3C trace id of the command that wrote it.
@@ -205,12 +206,12 @@ impl Leased {
     #[cfg(test)]
     pub(crate) fn example() -> Leased {
         Leased {
-            tenant_id: "acme".to_owned(),
+            tenant_id: "acme".into(),
             message_id: "msg_1".to_owned(),
             operation_id: "op_1".to_owned(),
             kind: Kind::Erp(MessageType::OrderCreated),
             destination: Destination::Erp,
-            order_id: "ord_1".to_owned(),
+            order_id: "ord_1".into(),
             payload: "{}".to_owned(),
             trace_id: String::new(),
             traceparent: String::new(),

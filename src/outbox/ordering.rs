@@ -14,6 +14,7 @@ use super::message::State;
 use crate::connectors::{self, MessageType};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Destination};
@@ -26,7 +27,7 @@ pub(crate) const POSTPONED_FOR: Duration = Duration::from_mins(5);
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = outbox)]
 struct OpenMessage {
-    order_id: String,
+    order_id: OrderId,
     message_id: String,
     /// As text, because a kind that only a newer version knows still blocks later messages.
     kind: String,
@@ -46,9 +47,9 @@ impl OpenMessage {
 /// The ids of the messages of these orders that may be sent to this destination now.
 pub(crate) fn next(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     destination: Destination,
-    order_ids: &[&str],
+    order_ids: &[&OrderId],
 ) -> Result<Vec<String>, DbError> {
     let mut open = open_messages(db, tenant_id, destination, order_ids)?;
     if destination == Destination::Refunds && !open.is_empty() {
@@ -62,7 +63,7 @@ pub(crate) fn next(
     Ok(next.map(|message| message.message_id.clone()).collect())
 }
 
-fn cancel_may_overtake_payment(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
+fn cancel_may_overtake_payment(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let Some(connection) = connection::find(db, tenant_id, Destination::Erp)? else { return Ok(false) };
     Ok(connectors::drivers()
         .iter()
@@ -72,9 +73,9 @@ fn cancel_may_overtake_payment(db: &mut Db, tenant_id: &str) -> Result<bool, DbE
 /// The open messages of these orders, sorted by order and position.
 fn open_messages(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     destination: Destination,
-    order_ids: &[&str],
+    order_ids: &[&OrderId],
 ) -> Result<Vec<OpenMessage>, DbError> {
     let open = State::open();
     let found: Vec<OpenMessage> = on_db!(db, conn => Unprepared(outbox::table
@@ -94,7 +95,7 @@ fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
 
 /// The orders whose export or payment is still open. An ERP may reject a refund of money that it
 /// has not received. A payment that needs an operator does not block a refund.
-fn busy_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
+fn busy_orders(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<Vec<OrderId>, DbError> {
     let open = open_messages(db, tenant_id, Destination::Erp, order_ids)?;
     let first = by_order(&open).filter_map(<[OpenMessage]>::first);
     Ok(first.filter(|first| !is_parked_payment(first)).map(|first| first.order_id.clone()).collect())
@@ -105,7 +106,7 @@ fn is_parked_payment(message: &OpenMessage) -> bool {
 }
 
 /// The orders that are neither rejected nor being cancelled. Refunds of the others wait.
-fn active_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
+fn active_orders(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<Vec<OrderId>, DbError> {
     let found = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(order_ids))
@@ -118,7 +119,7 @@ fn active_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec
 /// Postpones messages that have to wait for an earlier one.
 pub(crate) fn postpone(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     message_ids: &[String],
     now: db::Timestamp,
 ) -> Result<(), DbError> {
@@ -134,9 +135,9 @@ pub(crate) fn postpone(
 /// may cut a backoff short, which is harmless. The orders' rows must be locked.
 pub fn make_next_due(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     destination: Destination,
-    order_ids: &[&str],
+    order_ids: &[&OrderId],
     now: db::Timestamp,
 ) -> Result<(), DbError> {
     if order_ids.is_empty() {
@@ -173,7 +174,7 @@ fn cancel_behind_payments(order: &[OpenMessage]) -> Option<&OpenMessage> {
 }
 
 /// The total payload size of an order's refund messages, in bytes.
-pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
+pub fn bytes_of_refunds(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<i64, DbError> {
     let sizes = outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -183,7 +184,7 @@ pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<
 }
 
 /// How many messages an order has, in any state.
-pub fn count_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
+pub fn count_of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<i64, DbError> {
     let messages = outbox::table.filter(outbox::tenant_id.eq(tenant_id)).filter(outbox::order_id.eq(order_id));
     Ok(on_db!(db, conn => Unprepared(messages.count()).get_result(conn))?)
 }

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::db::schema::{api_keys, clients, tenants};
 use crate::db::{self, Clock, Db, DbError};
+use crate::id::TenantId;
 use crate::on_db;
 use crate::problem::{Code, Problem};
 
@@ -40,7 +41,7 @@ const PREFIX: &str = "osk_";
 #[derive(Clone, Debug)]
 pub struct Principal {
     /// The tenant: the company that owns the data.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The client: the calling application.
     pub client_id: String,
     /// The SHA-256 of the API key, in hex.
@@ -53,7 +54,7 @@ pub struct Principal {
 #[diesel(table_name = api_keys)]
 struct KeyRow {
     key_hash: String,
-    tenant_id: String,
+    tenant_id: TenantId,
     client_id: String,
     scopes: String,
 }
@@ -67,7 +68,7 @@ impl Principal {
 
     #[cfg(test)]
     pub(crate) fn for_test(tenant_id: &str, client_id: &str) -> Principal {
-        let tenant_id = tenant_id.to_owned();
+        let tenant_id = TenantId::from(tenant_id);
         let client_id = client_id.to_owned();
         Principal { tenant_id, client_id, key_hash: String::new(), scopes: Vec::new() }
     }
@@ -109,7 +110,7 @@ fn scope_names() -> String {
 }
 
 /// Issues a key that never expires. See [`issue_for`].
-pub fn issue(db: &mut Db, tenant_id: &str, client_id: &str, scopes: &[&str]) -> Result<String, KeyError> {
+pub fn issue(db: &mut Db, tenant_id: &TenantId, client_id: &str, scopes: &[&str]) -> Result<String, KeyError> {
     issue_for(db, tenant_id, client_id, scopes, None)
 }
 
@@ -121,12 +122,12 @@ pub fn issue(db: &mut Db, tenant_id: &str, client_id: &str, scopes: &[&str]) -> 
 /// [`KeyError`] for an unknown scope, an invalid id or a database error. Nothing is created then.
 pub fn issue_for(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     client_id: &str,
     scopes: &[&str],
     lifetime: Option<Duration>,
 ) -> Result<String, KeyError> {
-    for id in [tenant_id, client_id] {
+    for id in [tenant_id.as_str(), client_id] {
         if !is_valid_id(id) {
             return Err(KeyError::InvalidId(id.to_owned()));
         }
@@ -148,7 +149,7 @@ pub fn issue_for(
 fn store(
     db: &mut Db,
     key_hash: &str,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     client_id: &str,
     scopes: &[&str],
     ends_at: Option<db::Timestamp>,
@@ -176,7 +177,7 @@ fn store(
 }
 
 /// Whether the tenant exists.
-pub fn tenant_exists(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
+pub fn tenant_exists(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let found = on_db!(db, conn => tenants::table
         .find(tenant_id)
         .select(tenants::tenant_id)
@@ -186,7 +187,7 @@ pub fn tenant_exists(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
 }
 
 /// The ids of all tenants, sorted.
-pub fn tenants(db: &mut Db) -> Result<Vec<String>, DbError> {
+pub fn tenants(db: &mut Db) -> Result<Vec<TenantId>, DbError> {
     Ok(on_db!(db, conn => tenants::table.select(tenants::tenant_id).order(tenants::tenant_id).load(conn))?)
 }
 
@@ -254,7 +255,7 @@ pub struct KeyInfo {
     /// The id to pass to [`revoke`].
     pub key_id: String,
     /// The tenant whose data the key gives access to.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The application that the key authenticates.
     pub client_id: String,
     /// The scopes, separated by commas.

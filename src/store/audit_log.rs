@@ -4,13 +4,14 @@ use diesel::prelude::*;
 
 use crate::db::schema::interventions;
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::on_db;
 
 /// An operator's decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     /// The tenant whose audit log gets the entry.
-    pub tenant_id: &'a str,
+    pub tenant_id: &'a TenantId,
     /// The decision's operation id, or another unique id.
     pub decision_id: &'a str,
     /// What the decision is about: the id of an operation, order, issue, connection or mapping.
@@ -67,7 +68,7 @@ pub struct Decision {
 }
 
 /// The decisions about these operations, oldest first, each with its target's id.
-pub fn about(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<(String, Decision)>, DbError> {
+pub fn about(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<Vec<(String, Decision)>, DbError> {
     let decisions = on_db!(db, conn => interventions::table
         .filter(interventions::tenant_id.eq(tenant_id))
         .filter(interventions::target_operation_id.eq_any(operation_ids))

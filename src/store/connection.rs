@@ -9,6 +9,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::connections;
 use crate::db::{self, Clock, Db, DbError};
+use crate::id::TenantId;
 use crate::store::connection::outcome::Outcome;
 use crate::{locked_on_db, on_db};
 
@@ -28,7 +29,7 @@ const CONNECTION_LOG: &str = "order_service::connection";
 #[diesel(table_name = connections)]
 pub struct Connection {
     /// The owner. A tenant has at most one connection to each destination.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Where its messages go.
     pub destination: Destination,
     /// The connector, such as `webhook` or `smtp`.
@@ -86,7 +87,7 @@ impl<'a> From<&'a Connection> for connector::Settings<'a> {
 }
 
 /// The tenant's connection to a destination.
-pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, destination: Destination) -> Result<Option<Connection>, DbError> {
     let found = on_db!(db, conn => connections::table
         .find((tenant_id, destination))
         .select(Connection::as_select())
@@ -96,7 +97,7 @@ pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Op
 }
 
 /// The tenant's connections: ERP, mail server, then shops.
-pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, DbError> {
+pub fn all(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Connection>, DbError> {
     let found = on_db!(db, conn => connections::table
         .filter(connections::tenant_id.eq(tenant_id))
         // A newer version may know other destinations.
@@ -115,7 +116,7 @@ pub fn listed_destinations(all: &[Connection]) -> impl Iterator<Item = Destinati
 }
 
 /// An unavailable connection: tenant, destination, start of the outage, last update, and cause.
-pub type Outage = (String, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
+pub type Outage = (TenantId, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
 
 /// The unavailable connections of all tenants.
 pub fn unavailable(db: &mut Db) -> Result<Vec<Outage>, DbError> {
@@ -135,7 +136,7 @@ pub fn unavailable(db: &mut Db) -> Result<Vec<Outage>, DbError> {
 /// Locks the connection that `destination` uses, and returns it with the database time.
 pub fn lock(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     destination: Destination,
 ) -> Result<Option<(Connection, db::Timestamp)>, DbError> {
     let found = locked_on_db!(
@@ -147,14 +148,14 @@ pub fn lock(
 }
 
 /// When the database was restored, if that was less than `window` ago.
-pub fn restored_within(db: &mut Db, tenant_id: &str, window: Duration) -> Result<Option<db::Timestamp>, DbError> {
+pub fn restored_within(db: &mut Db, tenant_id: &TenantId, window: Duration) -> Result<Option<db::Timestamp>, DbError> {
     let Some(at) = find(db, tenant_id, Destination::Erp)?.and_then(|erp| erp.restored_at) else { return Ok(None) };
     Ok((db.now()? < at + window).then_some(at))
 }
 
 /// Whether the tenant's ERP kind is not `none`. The kind cannot change until the caller's
 /// transaction ends.
-pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
+pub fn has_erp(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let kind = connections::table.find((tenant_id, Destination::Erp)).select(connections::kind);
     let kind: Option<String> = match db {
         Db::Postgres(postgres) | Db::Citus(postgres) => kind.for_key_share().first(postgres.connection()).optional()?,
@@ -166,9 +167,9 @@ pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
 impl Connection {
     /// A connection of this kind, without settings.
     #[must_use]
-    pub fn new(tenant_id: &str, destination: Destination, kind: &str) -> Connection {
+    pub fn new(tenant_id: &TenantId, destination: Destination, kind: &str) -> Connection {
         Connection {
-            tenant_id: tenant_id.to_owned(),
+            tenant_id: tenant_id.clone(),
             destination,
             kind: kind.to_owned(),
             url: None,
@@ -238,7 +239,7 @@ fn database(options: &str) -> Option<String> {
 /// Pauses a connection since a time, or resumes it. Returns `false` if there is none.
 pub fn set_paused(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     destination: Destination,
     paused_at: Option<db::Timestamp>,
     now: db::Timestamp,
@@ -249,7 +250,7 @@ pub fn set_paused(
 }
 
 /// Stores the mappings of a tenant's ERP connection, whose row must be locked.
-pub fn save_mappings(db: &mut Db, tenant_id: &str, mappings: &Mappings) -> Result<(), DbError> {
+pub fn save_mappings(db: &mut Db, tenant_id: &TenantId, mappings: &Mappings) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(connections::table.find((tenant_id, Destination::Erp)))
         .set(connections::mappings.eq(mappings.to_json()))
         .execute(conn))?;

@@ -5,6 +5,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::messages;
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::{on_db, text_enum};
 
 pub mod template;
@@ -30,11 +31,11 @@ text_enum! {
 #[diesel(table_name = messages)]
 pub struct Message {
     /// The tenant that owns it.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Its id, which is also that of its outbox message.
     pub message_id: String,
     /// The order that it is about.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The client that requested it.
     pub client_id: String,
     /// The operation that tracks its delivery.
@@ -60,7 +61,7 @@ pub fn insert(db: &mut Db, message: &Message) -> Result<(), DbError> {
 /// Updates a message's status.
 pub fn set_status(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     message_id: &str,
     status: Status,
     now: db::Timestamp,
@@ -72,7 +73,7 @@ pub fn set_status(
 }
 
 /// Finds a message by id.
-pub fn find(db: &mut Db, tenant_id: &str, message_id: &str) -> Result<Option<Message>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, message_id: &str) -> Result<Option<Message>, DbError> {
     let found = on_db!(db, conn => messages::table
         .find((tenant_id, message_id))
         .select(Message::as_select())

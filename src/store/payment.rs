@@ -5,6 +5,7 @@ pub use model::payment::Payment;
 
 use crate::db::schema::payments;
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::order::names;
 
@@ -13,11 +14,11 @@ use crate::store::order::names;
 #[diesel(table_name = payments, treat_none_as_default_value = false)]
 pub struct PaymentRow {
     /// The tenant that owns it.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Its generated id.
     pub payment_id: String,
     /// The order that was paid.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The client that reported it.
     pub client_id: String,
     /// The operation that created it.
@@ -32,7 +33,7 @@ pub struct PaymentRow {
 
 /// Inserts a payment. The order must be locked, and the reference new to it.
 pub fn insert(db: &mut Db, payment: PaymentRow) -> Result<(), DbError> {
-    let terms = payment.reference.clone().map(|reference| (payment.order_id.as_str(), reference));
+    let terms = payment.reference.clone().map(|reference| (&payment.order_id, reference));
     names::add(db, &payment.tenant_id, terms)?;
     db.insert(payments::table, payment)
 }
@@ -40,8 +41,8 @@ pub fn insert(db: &mut Db, payment: PaymentRow) -> Result<(), DbError> {
 /// The id of the order's payment with this reference.
 pub fn with_reference(
     db: &mut Db,
-    tenant_id: &str,
-    order_id: &str,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
     reference: &str,
 ) -> Result<Option<String>, DbError> {
     let found = on_db!(db, conn => payments::table
@@ -55,7 +56,7 @@ pub fn with_reference(
 }
 
 /// The payments of an order, oldest first.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<PaymentRow>, DbError> {
+pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<PaymentRow>, DbError> {
     let found = on_db!(db, conn => payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
@@ -66,7 +67,7 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Paym
 }
 
 /// Finds a payment by id.
-pub fn find(db: &mut Db, tenant_id: &str, payment_id: &str) -> Result<Option<PaymentRow>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, payment_id: &str) -> Result<Option<PaymentRow>, DbError> {
     let found = on_db!(db, conn => payments::table
         .find((tenant_id, payment_id))
         .select(PaymentRow::as_select())

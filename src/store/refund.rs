@@ -6,6 +6,7 @@ pub use model::refund::{Refund, RefundedLine, refunded_of};
 use crate::body::Body;
 use crate::db::schema::refunds;
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::order;
 
@@ -14,11 +15,11 @@ use crate::store::order;
 #[diesel(table_name = refunds, treat_none_as_default_value = false)]
 pub struct RefundRow {
     /// The tenant that owns it.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Its generated id.
     pub refund_id: String,
     /// The order that was refunded.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The client that reported it.
     pub client_id: String,
     /// The operation that created it.
@@ -51,7 +52,7 @@ pub fn delete(db: &mut Db, refund: &RefundRow) -> Result<(), DbError> {
 }
 
 /// Finds a refund by id.
-pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<RefundRow>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, refund_id: &str) -> Result<Option<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .find((tenant_id, refund_id))
         .select(RefundRow::as_select())
@@ -61,7 +62,7 @@ pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<Refu
 }
 
 /// The refunds of an order, oldest first.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<RefundRow>, DbError> {
+pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .filter(refunds::tenant_id.eq(tenant_id))
         .filter(refunds::order_id.eq(order_id))

@@ -10,6 +10,7 @@ use rust_decimal::Decimal;
 use crate::body::{Body, Violation, Violations, code};
 use crate::db::schema::shipments;
 use crate::db::{self, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::order::{self, names};
 use crate::store::refund::{self, Refund, refunded_of};
@@ -37,7 +38,7 @@ pub struct Ledger {
 
 impl Ledger {
     /// Loads the ledger of an order.
-    pub fn load(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Ledger, DbError> {
+    pub fn load(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Ledger, DbError> {
         let shipments = read(&of_orders(db, tenant_id, &[order_id])?)?;
         Ok(Ledger { shipments, refunds: refund::read(&refund::of_order(db, tenant_id, order_id)?)? })
     }
@@ -128,11 +129,11 @@ pub fn taken(order: &Order, ledger: &Ledger, new: &Shipment) -> Result<(Vec<Ship
 #[diesel(table_name = shipments, treat_none_as_default_value = false)]
 pub struct ShipmentRow {
     /// The tenant that owns it.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Its generated id.
     pub shipment_id: String,
     /// The order that was shipped.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The client that reported it.
     pub client_id: String,
     /// The operation that created it.
@@ -156,7 +157,7 @@ pub fn insert(db: &mut Db, shipment: ShipmentRow) -> Result<(), DbError> {
 /// Makes the tracking numbers of these shipments searchable.
 pub fn index(db: &mut Db, rows: &[ShipmentRow]) -> Result<(), DbError> {
     for row in rows {
-        names::add(db, &row.tenant_id, terms(row)?.into_iter().map(|term| (row.order_id.as_str(), term)))?;
+        names::add(db, &row.tenant_id, terms(row)?.into_iter().map(|term| (&row.order_id, term)))?;
     }
     Ok(())
 }
@@ -177,7 +178,7 @@ pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestam
 }
 
 /// Finds a shipment by id.
-pub fn find(db: &mut Db, tenant_id: &str, shipment_id: &str) -> Result<Option<ShipmentRow>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, shipment_id: &str) -> Result<Option<ShipmentRow>, DbError> {
     let found = on_db!(db, conn => shipments::table
         .find((tenant_id, shipment_id))
         .select(ShipmentRow::as_select())
@@ -187,7 +188,7 @@ pub fn find(db: &mut Db, tenant_id: &str, shipment_id: &str) -> Result<Option<Sh
 }
 
 /// The shipments of these orders, oldest first.
-pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<ShipmentRow>, DbError> {
+pub fn of_orders(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<Vec<ShipmentRow>, DbError> {
     if order_ids.is_empty() {
         return Ok(Vec::new());
     }

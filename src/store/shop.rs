@@ -7,6 +7,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::{operations, orders, shops};
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::store::order::{Fulfilment, OrderRow, Status};
 use crate::{on_db, text_enum};
 
@@ -33,7 +34,7 @@ const MAX_CHANNEL: usize = 64;
 #[diesel(table_name = shops, treat_none_as_default_value = false)]
 pub struct Shop {
     /// The tenant that owns the shop.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The channel of its orders, and the client id of its commands.
     pub channel: String,
     /// The random last segment of its webhook URL.
@@ -111,7 +112,7 @@ impl Shop {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderKey {
     /// The tenant of the shop.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The channel of the shop.
     pub channel: String,
     /// The shop's id of the order.
@@ -121,9 +122,9 @@ pub struct OrderKey {
 impl OrderKey {
     /// A key from its parts.
     #[must_use]
-    pub fn new(tenant_id: &str, channel: &str, external_order_id: &str) -> OrderKey {
+    pub fn new(tenant_id: &TenantId, channel: &str, external_order_id: &str) -> OrderKey {
         OrderKey {
-            tenant_id: tenant_id.to_owned(),
+            tenant_id: tenant_id.clone(),
             channel: channel.to_owned(),
             external_order_id: external_order_id.to_owned(),
         }
@@ -132,13 +133,13 @@ impl OrderKey {
     /// The key under which the issues of one of our orders are stored. Our own id stands in for a
     /// missing external one.
     #[must_use]
-    pub fn of_issues(tenant_id: &str, order: &OrderRow) -> OrderKey {
-        OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_ref().unwrap_or(&order.order_id))
+    pub fn of_issues(tenant_id: &TenantId, order: &OrderRow) -> OrderKey {
+        OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_deref().unwrap_or(&order.order_id))
     }
 
     /// The key of one of our orders, if it has an external id.
     #[must_use]
-    pub fn of(tenant_id: &str, order: &OrderRow) -> Option<OrderKey> {
+    pub fn of(tenant_id: &TenantId, order: &OrderRow) -> Option<OrderKey> {
         Some(OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_deref()?))
     }
 }
@@ -150,11 +151,11 @@ pub fn is_channel(name: &str) -> bool {
 }
 
 /// A new shop with a random path. It is not stored yet, and has no API key.
-pub fn new(db: &mut Db, tenant_id: &str, channel: &str, kind: &str, secret_name: &str) -> Result<Shop, DbError> {
+pub fn new(db: &mut Db, tenant_id: &TenantId, channel: &str, kind: &str, secret_name: &str) -> Result<Shop, DbError> {
     let now = db.now()?;
     Ok(Shop {
         key_hash: String::new(),
-        tenant_id: tenant_id.to_owned(),
+        tenant_id: tenant_id.clone(),
         channel: channel.to_owned(),
         path: uuid::Uuid::new_v4().simple().to_string(),
         kind: kind.to_owned(),
@@ -185,20 +186,25 @@ pub(crate) fn replace(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
 }
 
 /// Pauses a shop's import since a time, or resumes it. Returns `false` if there is no such shop.
-pub fn set_paused(db: &mut Db, tenant_id: &str, channel: &str, paused_at: Option<Timestamp>) -> Result<bool, DbError> {
+pub fn set_paused(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+    paused_at: Option<Timestamp>,
+) -> Result<bool, DbError> {
     // It is polled as soon as it is resumed: the polls after an outage skip paused shops.
     let values = (shops::paused_at.eq(paused_at), shops::next_poll_at.eq(db.now()?));
     Ok(on_db!(db, conn => diesel::update(shops::table.find((tenant_id, channel))).set(values).execute(conn))? == 1)
 }
 
 /// The shop of a channel.
-pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<Option<Shop>, DbError> {
     let row = shops::table.find((tenant_id, channel));
     Ok(on_db!(db, conn => row.select(Shop::as_select()).first(conn).optional())?)
 }
 
 /// Queues a fetch of an order from its shop. Returns `false` if there is no shop with an API.
-pub fn request_fetch(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+pub fn request_fetch(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     let has_api = find(db, tenant_id, &order.channel)?.is_some_and(|shop| shop.url.is_some());
     let Some(key) = OrderKey::of(tenant_id, order).filter(|_| has_api) else { return Ok(false) };
     events::enqueue(db, &key, events::Source::Fetch, String::new())?;
@@ -216,7 +222,7 @@ pub fn all(db: &mut Db) -> Result<Vec<Shop>, DbError> {
 }
 
 /// The shops of a tenant, ordered by channel.
-pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, DbError> {
+pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Shop>, DbError> {
     Ok(on_db!(db, conn => shops::table
         .filter(shops::tenant_id.eq(tenant_id))
         .order(shops::channel)

@@ -17,6 +17,7 @@ use rust_decimal::Decimal;
 
 use crate::db::schema::{reservation_lines, stock};
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::{locked_on_db, on_db};
 
 pub mod figures;
@@ -71,7 +72,7 @@ struct Row {
 }
 
 /// The level of a SKU; `None` if its stock was never set.
-pub fn read(db: &mut Db, tenant_id: &str, sku: &str) -> Result<Option<Level>, DbError> {
+pub fn read(db: &mut Db, tenant_id: &TenantId, sku: &str) -> Result<Option<Level>, DbError> {
     db.snapshot(|db| {
         let rows = on_db!(&mut *db, conn => stock::table.find((tenant_id, sku)).select(Row::as_select()).load(conn))?;
         let now = db.now()?;
@@ -95,7 +96,7 @@ const CHANGED: &str = "\
 /// may have changed from then on.
 pub fn list(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     changed_since: Option<db::Timestamp>,
     after: &str,
     limit: i64,
@@ -125,10 +126,10 @@ pub fn list(
 /// Adds the sums at `now` to these rows. The order `except` does not count as pending.
 fn levels(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     rows: Vec<Row>,
     now: db::Timestamp,
-    except: Option<&str>,
+    except: Option<&OrderId>,
 ) -> Result<Vec<Level>, DbError> {
     let skus: Vec<&str> = rows.iter().map(|row| row.sku.as_str()).collect();
     let reserved = reserved(db, tenant_id, (skus.len() <= MAX_NAMED).then_some(&skus[..]), now)?;
@@ -162,7 +163,7 @@ pub enum Put {
 /// and is never rejected.
 pub fn put(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     sku: &str,
     on_hand: Quantity,
     read_at: Option<db::Timestamp>,
@@ -192,7 +193,7 @@ pub fn put(
 #[derive(Insertable)]
 #[diesel(table_name = stock, treat_none_as_default_value = false)]
 struct NewStock<'a> {
-    tenant_id: &'a str,
+    tenant_id: &'a TenantId,
     sku: &'a str,
     on_hand: i64,
     read_at: Option<db::Timestamp>,
@@ -202,7 +203,7 @@ struct NewStock<'a> {
 
 impl<'a> NewStock<'a> {
     fn new(
-        tenant_id: &'a str,
+        tenant_id: &'a TenantId,
         sku: &'a str,
         on_hand: Quantity,
         read_at: Option<db::Timestamp>,
@@ -233,7 +234,7 @@ impl<'a> NewStock<'a> {
 }
 
 /// Locks and returns the rows of those of these SKUs that exist.
-fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<Vec<Row>, DbError> {
+fn lock(db: &mut Db, tenant_id: &TenantId, skus: &[&str]) -> Result<Vec<Row>, DbError> {
     let query = stock::table
         .filter(stock::tenant_id.eq(tenant_id))
         .filter(stock::sku.eq_any(skus))
@@ -246,7 +247,7 @@ fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<Vec<Row>, DbError
 /// omitted.
 fn reserved(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     skus: Option<&[&str]>,
     now: db::Timestamp,
 ) -> Result<BTreeMap<String, Quantity>, DbError> {

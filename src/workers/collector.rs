@@ -13,6 +13,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::{operations, tenants};
 use crate::db::{self, Db, DbError, Pool};
+use crate::id::TenantId;
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, poll};
 use crate::store::order::channels;
@@ -104,13 +105,13 @@ fn seconds(instant: db::Timestamp) -> i64 {
 
 /// The tenants, oldest first, so that a new tenant never takes over another one's label.
 struct TenantLabels {
-    tenants: Vec<String>,
-    named: HashSet<String>,
+    tenants: Vec<TenantId>,
+    named: HashSet<TenantId>,
 }
 
 impl TenantLabels {
     fn read(db: &mut Db) -> Result<TenantLabels, DbError> {
-        let tenants: Vec<String> = on_db!(db, conn => tenants::table
+        let tenants: Vec<TenantId> = on_db!(db, conn => tenants::table
             .order((tenants::created_at, tenants::tenant_id))
             .select(tenants::tenant_id)
             .load(conn))?;
@@ -119,14 +120,14 @@ impl TenantLabels {
     }
 
     /// A tenant's label value.
-    fn of(&self, tenant_id: &str) -> String {
-        if self.named.contains(tenant_id) { tenant_id.to_owned() } else { OTHER.to_owned() }
+    fn of(&self, tenant_id: &TenantId) -> String {
+        if self.named.contains(tenant_id) { tenant_id.to_string() } else { OTHER.to_owned() }
     }
 }
 
 /// When the cleaner's oldest work for a tenant is due. Reads the first entry of each of its
 /// indexes.
-fn oldest_due(db: &mut Db, tenant_id: &str) -> Result<Option<db::Timestamp>, DbError> {
+fn oldest_due(db: &mut Db, tenant_id: &TenantId) -> Result<Option<db::Timestamp>, DbError> {
     let of_tenant = operations::table.filter(operations::tenant_id.eq(tenant_id));
     let body: Option<db::Timestamp> = on_db!(&mut *db, conn => of_tenant
         .filter(operations::reply_body.is_not_null())

@@ -20,6 +20,7 @@ use crate::commands::{Command, CommandRequest, Service};
 use crate::config::Config;
 use crate::connectors::{self, ChangedSale, Gateways};
 use crate::db::{self, Db, DbError, Pools, Timestamp};
+use crate::id::TenantId;
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
 use crate::issues::{self, Issue, IssueCode, State, of_erp};
@@ -63,7 +64,7 @@ pub struct ErpPoller {
     service: Service,
     gateways: Gateways,
     /// By tenant. Under a rate limit, a long list would never end if each poll started over.
-    unfinished: Mutex<HashMap<String, Progress>>,
+    unfinished: Mutex<HashMap<TenantId, Progress>>,
 }
 
 /// How far a list of changed sales is read.
@@ -93,7 +94,7 @@ struct Ours {
 
 impl ErpPoller {
     /// Issues a new API key for a tenant's polls, if theirs was revoked.
-    pub fn renew_key(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
+    pub fn renew_key(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
         internal::renew(db, tenant_id, CLIENT, SCOPES)
     }
 
@@ -108,7 +109,7 @@ impl ErpPoller {
     /// Polls until the future is dropped. A slow ERP holds up no other.
     pub async fn run(self) {
         let poll = async |erp: Connection| self.poll(erp).await;
-        workers::keyed("ERP poll", TICK, async || self.due().await, |erp| erp.tenant_id.clone(), poll).await;
+        workers::keyed("ERP poll", TICK, async || self.due().await, |erp| erp.tenant_id.to_string(), poll).await;
     }
 
     /// Polls each ERP that is due, once.
@@ -221,8 +222,10 @@ impl ErpPoller {
         only_missed: bool,
     ) -> Result<Option<Issue>, Problem> {
         let order_id = &row.order_id;
-        let of_order =
-            CommandRequest { parameters: vec![(ORDER_ID.to_owned(), order_id.clone())], ..CommandRequest::default() };
+        let of_order = CommandRequest {
+            parameters: vec![(ORDER_ID.to_owned(), order_id.to_string())],
+            ..CommandRequest::default()
+        };
         // What happens again after a reopening needs a new key, and is a new issue.
         let life = row.reopened_version.map(|version| format!("-{version}")).unwrap_or_default();
         let (number, rejection) = match action {
@@ -301,7 +304,7 @@ impl ErpPoller {
     }
 }
 
-fn load(db: &mut Db, tenant_id: &str, reference: &str, read_at: Timestamp) -> Result<Option<Ours>, DbError> {
+fn load(db: &mut Db, tenant_id: &TenantId, reference: &str, read_at: Timestamp) -> Result<Option<Ours>, DbError> {
     db.snapshot(|db| {
         let Some(row) = order::by_reference(db, tenant_id, reference)? else { return Ok(None) };
         let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;

@@ -12,6 +12,7 @@ use connector::outcome::{FailureKind, shortened};
 use crate::config::{Config, Secrets};
 use crate::connectors::{Email, Failure, Mailers, SMTP};
 use crate::db::{Db, DbError, Pools, Timestamp};
+use crate::id::TenantId;
 use crate::issues::{self, health};
 use crate::store::connection::{self, Connection, Destination};
 use crate::workers;
@@ -153,7 +154,7 @@ impl Notifier {
 }
 
 /// The tenant's state, and its mail connection.
-fn read(db: &mut Db, tenant_id: &str, delay: Duration) -> Result<(Facts, Option<Connection>), DbError> {
+fn read(db: &mut Db, tenant_id: &TenantId, delay: Duration) -> Result<(Facts, Option<Connection>), DbError> {
     db.snapshot(|db| {
         let now = db.now()?;
         let facts = Facts {

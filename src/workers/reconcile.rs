@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 
 use crate::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification};
 use crate::db::{self, DbError, Pool};
+use crate::id::{OrderId, TenantId};
 use crate::store::order::Status;
 
 mod compare;
@@ -56,7 +57,7 @@ pub struct Finding {
     /// The permanent reference under which the order is exported.
     pub reference: String,
     /// Our order id; `None` for an extra order.
-    pub order_id: Option<String>,
+    pub order_id: Option<OrderId>,
     /// The ERP's order number, if known.
     pub erp_reference: Option<String>,
     /// A description of the difference, and of any fix.
@@ -120,7 +121,7 @@ pub enum ReconcileError {
 pub struct Reconciler {
     pool: Pool,
     gateway: Box<dyn Gateway>,
-    tenant_id: String,
+    tenant_id: TenantId,
     /// Only orders created at or after this time are compared.
     since: db::Timestamp,
     /// The maximum number of concurrent lookups.
@@ -135,13 +136,13 @@ impl Reconciler {
     pub fn new(
         pool: Pool,
         gateway: Box<dyn Gateway>,
-        tenant_id: &str,
+        tenant_id: &TenantId,
         since: db::Timestamp,
         parallel: u32,
     ) -> Reconciler {
         let trace_id = uuid::Uuid::new_v4().simple().to_string();
         let parallel = usize::try_from(parallel).unwrap_or(usize::MAX).max(1);
-        Reconciler { pool, gateway, tenant_id: tenant_id.to_owned(), since, parallel, trace_id }
+        Reconciler { pool, gateway, tenant_id: tenant_id.clone(), since, parallel, trace_id }
     }
 
     /// Compares the orders, and passes progress and findings to `on_event`. With `fix`, orders that
@@ -201,7 +202,7 @@ impl Reconciler {
     /// Runs `work` on a pooled connection, with the tenant id and `since`.
     async fn with_db<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut db::Db, &str, db::Timestamp) -> Result<T, DbError> + Send + 'static,
+        work: impl FnOnce(&mut db::Db, &TenantId, db::Timestamp) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
         let tenant_id = self.tenant_id.clone();
         let since = self.since;

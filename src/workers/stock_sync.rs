@@ -19,6 +19,7 @@ use crate::config::Config;
 use crate::connectors::mapping::Source;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError, Pools};
+use crate::id::TenantId;
 use crate::issues::{self, Issue, IssueCode, of_shop};
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::shop::stock_syncs::{self, Ending, Lease, StockSync};
@@ -218,8 +219,13 @@ impl StockSyncer {
 
     /// The ERP's figures, less what is pending and reserved. An ERP that cannot be read has
     /// reported its figures through the API.
-    async fn read_available(&self, tenant_id: &str, progress: Progress<'_>, store: bool) -> Result<Figures, SyncError> {
-        let tenant = tenant_id.to_owned();
+    async fn read_available(
+        &self,
+        tenant_id: &TenantId,
+        progress: Progress<'_>,
+        store: bool,
+    ) -> Result<Figures, SyncError> {
+        let tenant = tenant_id.clone();
         let before = move |db: &mut Db| {
             db.snapshot(|db| {
                 let now = db.now()?;
@@ -234,12 +240,12 @@ impl StockSyncer {
             None => None,
         };
         let Some(mut available) = read else {
-            let tenant = tenant_id.to_owned();
+            let tenant = tenant_id.clone();
             return Ok(self.pools.reads.run(move |db| figures::reported(db, &tenant)).await?);
         };
         if store {
             for chunk in figures::storable(&available).chunks(STORED_AT_ONCE) {
-                let tenant = tenant_id.to_owned();
+                let tenant = tenant_id.clone();
                 let chunk = chunk.to_vec();
                 self.pools.writes.run(move |db| figures::record(db, &tenant, &chunk, read_at)).await?;
             }
@@ -268,7 +274,7 @@ impl StockSyncer {
 }
 
 /// Disables a sync and ends its issues. Returns `false` if it was not enabled.
-pub fn disable(db: &mut Db, tenant_id: &str, channel: &str) -> Result<bool, DbError> {
+pub fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
     let was_enabled = stock_syncs::disable(db, tenant_id, channel)?;
     if let Some(shop) = shop::find(db, tenant_id, channel)? {
         of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;

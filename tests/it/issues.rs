@@ -79,11 +79,11 @@ on_both_databases! {
         assert_eq!(found, made);
         let oldest = made.pop().expect("there are five");
         let mut db = connect(world.database());
-        let Tally { count, oldest: since } = issues::tally(&mut db, "acme", 100).expect("it works");
-        let last = dead_letters::list(&mut db, "acme", None, 10).expect("it works").pop().expect("there are five");
-        assert_eq!((count, since, last.order_id), (5, Some(last.since), oldest));
-        assert_eq!(issues::tally(&mut db, "other", 100).expect("it works"), Tally::default());
-        assert_eq!(issues::tally(&mut db, "acme", 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
+        let Tally { count, oldest: since } = issues::tally(&mut db, &"acme".into(), 100).expect("it works");
+        let last = dead_letters::list(&mut db, &"acme".into(), None, 10).expect("it works").pop().expect("there are five");
+        assert_eq!((count, since, last.order_id), (5, Some(last.since), oldest.into()));
+        assert_eq!(issues::tally(&mut db, &"other".into(), 100).expect("it works"), Tally::default());
+        assert_eq!(issues::tally(&mut db, &"acme".into(), 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
 
         assert_eq!(world.shop().get("/v1/stuck").await.expect(403).error(), "Forbidden");
         let other = world.caller("other", "desk", &["operations:read"]);
@@ -114,8 +114,8 @@ on_both_databases! {
             world.database().execute(&format!("{PLAN_OF}; SET enable_seqscan = off"));
         }
         let sent = statements_of(world.database(), |db| {
-            issues::tally(db, "acme", 100).expect("it works");
-            assert_eq!(dead_letters::list(db, "acme", None, 10).expect("it works").len(), 2);
+            issues::tally(db, &"acme".into(), 100).expect("it works");
+            assert_eq!(dead_letters::list(db, &"acme".into(), None, 10).expect("it works").len(), 2);
         });
         for (table, index) in [("operations", "operations_unresolved"), ("orders", "orders_refused")] {
             let searches: Vec<&String> = sent.iter().filter(|sql| sql.contains(&format!("{table}.status"))).collect();

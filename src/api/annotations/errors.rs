@@ -195,11 +195,9 @@ fn sample(code: Code) -> Problem {
             Problem { links: Links::default().with("operation", OPERATION_PATH), ..generic }
         }
         Code::IdempotencyKeyExpired => {
-            Problem { order_id: Some(ORDER_ID.to_owned()), links: result_links("self"), ..generic }
+            Problem { order_id: Some(ORDER_ID.into()), links: result_links("self"), ..generic }
         }
-        Code::DuplicateOrder => {
-            Problem { order_id: Some(ORDER_ID.to_owned()), links: result_links("order"), ..generic }
-        }
+        Code::DuplicateOrder => Problem { order_id: Some(ORDER_ID.into()), links: result_links("order"), ..generic },
         _ => generic,
     }
 }

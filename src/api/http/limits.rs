@@ -14,6 +14,7 @@ use actix_web::{Error, HttpMessage, HttpRequest, HttpResponse};
 use super::error::ApiError;
 use crate::api::state::AppState;
 use crate::commands::limits::{Limits, Permit, SMALL_BODY};
+use crate::id::TenantId;
 use crate::problem::Problem;
 
 /// The memory charged for a streamed response, which holds one chunk at a time.
@@ -29,7 +30,7 @@ struct Admission {
 ///
 /// # Errors
 /// 429 `RateLimited` if the tenant is at its cap.
-pub fn admit(request: &HttpRequest, tenant_id: &str) -> Result<(), Problem> {
+pub fn admit(request: &HttpRequest, tenant_id: &TenantId) -> Result<(), Problem> {
     let limits = AppState::of(request).service.limits.of(tenant_id);
     let permits = vec![limits.request()?];
     request.extensions_mut().insert(Admission { limits, permits });

@@ -5,13 +5,14 @@ use std::num::NonZeroU32;
 use governor::clock::{Clock, DefaultClock};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 
+use crate::id::TenantId;
 use crate::problem::{Code, Problem};
 use crate::store::api_key::Principal;
 
 /// A rate limit keyed by tenant id and client id (GCRA: one burst, then a steady rate).
 #[derive(Debug)]
 pub struct RateLimit {
-    limiter: Option<DefaultKeyedRateLimiter<(String, String)>>,
+    limiter: Option<DefaultKeyedRateLimiter<(TenantId, String)>>,
     clock: DefaultClock,
 }
 

@@ -1,5 +1,6 @@
 //! The extractor of every authenticated read.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 use actix_web::dev::Payload;
@@ -14,6 +15,7 @@ use super::path;
 use super::trace_id::TraceId;
 use crate::api::state::AppState;
 use crate::db::{Db, DbError};
+use crate::id::TenantId;
 use crate::problem::{Code, Problem};
 use crate::store::api_key::Principal;
 
@@ -50,7 +52,7 @@ impl Reader {
     /// Runs `query` with a connection and the caller's tenant id.
     pub async fn query<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&mut Db, &str) -> Result<T, DbError> + Send + 'static,
+        query: impl FnOnce(&mut Db, &TenantId) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, ApiError> {
         let result = self.state.read(&self.caller.tenant_id, query).await;
         result.map_err(|error| problem_of(&self.request, &error).into())
@@ -58,14 +60,18 @@ impl Reader {
 
     /// Loads the resource that the route's path parameter identifies. `find` receives the tenant id
     /// and that parameter. If it finds nothing, the error has the code `not_found`.
-    pub async fn find<T: Send + 'static>(
+    pub async fn find<Id, T>(
         &self,
-        find: fn(&mut Db, &str, &str) -> Result<Option<T>, DbError>,
+        find: fn(&mut Db, &TenantId, &Id) -> Result<Option<T>, DbError>,
         not_found: Code,
         detail: &str,
-    ) -> Result<T, ApiError> {
-        let id = path::param(&self.request)?;
-        let found = self.query(move |db, tenant_id| find(db, tenant_id, &id)).await?;
+    ) -> Result<T, ApiError>
+    where
+        Id: ToOwned<Owned: From<String> + Send> + ?Sized + 'static,
+        T: Send + 'static,
+    {
+        let id = Id::Owned::from(path::param(&self.request)?);
+        let found = self.query(move |db, tenant_id| find(db, tenant_id, id.borrow())).await?;
         found.ok_or_else(|| Problem::new(not_found, detail).into())
     }
 

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use crate::api::annotations::schemas::{SchemaFn, one_of, one_of_or_null};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::outbox::State;
 use crate::outbox::attempt::{self, Attempt};
 use crate::store::connection::outcome::Outcome;
@@ -148,7 +149,7 @@ impl MessageRow {
 /// Loads the delivery state by operation id. An operation without a message has no entry.
 pub fn of_operations(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     operation_ids: &[&str],
 ) -> Result<HashMap<String, Delivery>, DbError> {
     let its_order = orders::tenant_id.eq(outbox::tenant_id).and(orders::order_id.eq(outbox::order_id));

@@ -4,6 +4,7 @@ use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use order_service::connectors::{Driver, driver, drivers};
+use order_service::id::TenantId;
 use order_service::store::connection::{Connection, Destination};
 
 use crate::cli::CliError;
@@ -75,7 +76,7 @@ impl FromArgMatches for ErpOptions {
 
 impl ErpOptions {
     /// Builds the connection. Fails on options that its kind does not have.
-    pub(super) fn connection(&self, tenant: &str) -> Result<Connection, CliError> {
+    pub(super) fn connection(&self, tenant: &TenantId) -> Result<Connection, CliError> {
         let text = |name| self.0.get_one::<String>(name).cloned();
         let kind = text(KIND).unwrap_or_default();
         let unsupported = all_options().into_iter().filter(|(option, kinds)| {

@@ -13,6 +13,7 @@ use crate::desk::display::counted;
 use crate::desk::issues;
 use crate::desk::layout::{Layout, with_done};
 use crate::desk::request::{DeskContext, html, redirect};
+use crate::id::OrderId;
 use crate::problem::{Code, Problem};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,7 +26,7 @@ enum Action {
 struct Selected {
     /// The value of its checkbox.
     token: String,
-    order_id: Option<String>,
+    order_id: Option<OrderId>,
     number: String,
     customer: String,
     summary: String,

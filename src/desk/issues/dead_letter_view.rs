@@ -6,6 +6,7 @@ use crate::db::{self, Db, DbError};
 use crate::desk::display::{DisplayTime, subject};
 use crate::desk::links::{Links, Sites};
 use crate::desk::queries::{self, Entry};
+use crate::id::{OrderId, TenantId};
 use crate::issues::dead_letters::{DeadLetter, Reason};
 use crate::outbox::Kind;
 use crate::store::connection::{self, Destination};
@@ -29,11 +30,11 @@ pub struct DeadLetterView {
 /// unknown outcomes.
 pub fn read(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     found: Vec<DeadLetter>,
     gateways: &Gateways,
 ) -> Result<Vec<DeadLetterView>, DbError> {
-    let ids: Vec<&str> = found.iter().map(|dead_letter| dead_letter.order_id.as_str()).collect();
+    let ids: Vec<&OrderId> = found.iter().map(|dead_letter| &dead_letter.order_id).collect();
     let orders = queries::entries(db, tenant_id, &ids)?;
     let connections = connection::all(db, tenant_id)?;
     let sites = Sites::read(db, tenant_id)?;

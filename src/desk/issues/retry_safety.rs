@@ -128,7 +128,7 @@ mod tests {
         DeadLetter {
             since: Timestamp::default(),
             reason: Reason::Unresolved,
-            order_id: "ord_1".to_owned(),
+            order_id: "ord_1".into(),
             operation_id: "op_1".to_owned(),
             kind,
             last_outcome: Some(last_outcome),

@@ -7,6 +7,7 @@ use crate::db::{Db, DbError};
 use crate::desk::display::DisplayTime;
 use crate::desk::links::{Links, Sites};
 use crate::desk::queries::{self, Entry};
+use crate::id::{OrderId, TenantId};
 use crate::issues::{Issue, IssueCode, ShopIssues};
 
 /// The open issues of one order of a shop, or one issue of the shop itself.
@@ -25,8 +26,8 @@ pub struct ShopIssuesView {
 }
 
 /// Builds the views of these issues.
-pub fn read(db: &mut Db, tenant_id: &str, found: Vec<ShopIssues>) -> Result<Vec<ShopIssuesView>, DbError> {
-    let ids: Vec<&str> = found.iter().filter_map(|open| open.order_id.as_deref()).collect();
+pub fn read(db: &mut Db, tenant_id: &TenantId, found: Vec<ShopIssues>) -> Result<Vec<ShopIssuesView>, DbError> {
+    let ids: Vec<&OrderId> = found.iter().filter_map(|open| open.order_id.as_ref()).collect();
     let orders = queries::entries(db, tenant_id, &ids)?;
     let sites = Sites::read(db, tenant_id)?;
     let view = |open: ShopIssues| {

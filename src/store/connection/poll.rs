@@ -10,6 +10,7 @@ use crate::db::schema::connections::{
     destination, kind, next_poll_at, paused_at, poll_error, polled_until, table, tenant_id,
 };
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::on_db;
 
 /// How often an ERP is polled.
@@ -80,6 +81,6 @@ pub fn rewind(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbErr
 }
 
 /// The cursor of each tenant whose ERP is polled.
-pub fn progress(db: &mut Db) -> Result<Vec<(String, Option<Timestamp>)>, DbError> {
+pub fn progress(db: &mut Db) -> Result<Vec<(TenantId, Option<Timestamp>)>, DbError> {
     Ok(on_db!(db, conn => table.filter(polled_until.is_not_null()).select((tenant_id, polled_until)).load(conn))?)
 }

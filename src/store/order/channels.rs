@@ -5,11 +5,12 @@ use diesel::prelude::*;
 
 use crate::db::schema::orders;
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::on_db;
 
 /// The first `limit` channel names; a client could invent one per order. A loose index scan skips
 /// from one channel to the next without reading its orders.
-pub fn list(db: &mut Db, tenant_id: &str, limit: usize) -> Result<Vec<String>, DbError> {
+pub fn list(db: &mut Db, tenant_id: &TenantId, limit: usize) -> Result<Vec<String>, DbError> {
     let mut found: Vec<String> = Vec::new();
     while found.len() < limit {
         let next: Option<String> = on_db!(&mut *db, conn => {
@@ -30,7 +31,7 @@ pub fn list(db: &mut Db, tenant_id: &str, limit: usize) -> Result<Vec<String>, D
 
 /// When a channel's newest order was created. Orders dated in the future by a wrong clock are
 /// ignored, because they would hide that the channel has gone silent.
-pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<db::Timestamp>, DbError> {
+pub fn last_order(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<Option<db::Timestamp>, DbError> {
     let soon = db.now()? + chrono::TimeDelta::minutes(1);
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))

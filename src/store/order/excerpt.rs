@@ -10,6 +10,7 @@ use diesel::sql_types::{Integer, Text};
 
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 
 /// Use instead of `orders::document` in a list query. [`read`](super::read) parses it into an order
@@ -31,15 +32,15 @@ pub fn excerpt(db: &Db) -> SqlLiteral<Text> {
 const MAX_PAGE_BYTES: i32 = 32 * 1024 * 1024;
 
 /// How many of these orders, from the first, fit into 32 MiB. This reads only their sizes.
-pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, DbError> {
-    let sizes: Vec<(String, i32)> = on_db!(db, conn => Unprepared(orders::table
+pub fn fitting(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<usize, DbError> {
+    let sizes: Vec<(OrderId, i32)> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .select((orders::order_id, sql::<Integer>("octet_length(orders.document)"))))
         .load(conn))?;
     let mut sizes = sizes.into_iter().collect::<HashMap<_, _>>();
     let mut bytes = 0;
-    let fits = |id: &&&str| {
+    let fits = |id: &&&OrderId| {
         bytes += sizes.remove(**id).unwrap_or_default();
         bytes <= MAX_PAGE_BYTES
     };

@@ -10,6 +10,7 @@ use model::order::Order;
 
 use crate::db::schema::{order_names, orders};
 use crate::db::{Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::{email, on_db};
 
 /// Only the newest matches are returned, because a SKU may be in every order.
@@ -69,7 +70,7 @@ diesel::define_sql_function! {
 }
 
 /// Inserts the terms of a new order.
-pub fn insert(db: &mut Db, tenant_id: &str, order_id: &str, order: &Order) -> Result<(), DbError> {
+pub fn insert(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, order: &Order) -> Result<(), DbError> {
     let terms: Vec<String> = of(order).into_iter().collect();
     let text = |text: &str| text.to_owned().into_sql::<Text>();
     match db {
@@ -95,10 +96,10 @@ pub fn insert(db: &mut Db, tenant_id: &str, order_id: &str, order: &Order) -> Re
 /// Inserts `(order id, value)` pairs, ignoring those that exist.
 pub fn add<'a>(
     db: &mut Db,
-    tenant_id: &str,
-    names: impl IntoIterator<Item = (&'a str, String)>,
+    tenant_id: &TenantId,
+    names: impl IntoIterator<Item = (&'a OrderId, String)>,
 ) -> Result<(), DbError> {
-    let row = |(order_id, name): (&'a str, String)| {
+    let row = |(order_id, name): (&'a OrderId, String)| {
         (order_names::tenant_id.eq(tenant_id), order_names::name.eq(fold(&name)), order_names::order_id.eq(order_id))
     };
     let rows: Vec<_> = names.into_iter().map(row).collect();
@@ -113,7 +114,7 @@ pub fn add<'a>(
 
 /// Replaces the terms of `old` with those of `new`, so that erased personal data is removed here
 /// too. The order must be locked.
-pub fn replace(db: &mut Db, tenant_id: &str, order_id: &str, old: &Order, new: &Order) -> Result<(), DbError> {
+pub fn replace(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, old: &Order, new: &Order) -> Result<(), DbError> {
     // The payment reference stays, because a recorded payment may have it too.
     let mut ended = of(&Order { payment: None, ..old.clone() });
     let new = of(new);
@@ -124,7 +125,7 @@ pub fn replace(db: &mut Db, tenant_id: &str, order_id: &str, old: &Order, new: &
 }
 
 /// Deletes terms of a locked order.
-pub fn remove(db: &mut Db, tenant_id: &str, order_id: &str, terms: Vec<String>) -> Result<(), DbError> {
+pub fn remove(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, terms: Vec<String>) -> Result<(), DbError> {
     on_db!(db, conn => Unprepared(diesel::delete(order_names::table
         .filter(order_names::tenant_id.eq(tenant_id))
         .filter(order_names::name.eq_any(terms))
@@ -147,11 +148,16 @@ const BY_SHOP_ID: &str = "WITH RECURSIVE known (channel, number) AS ( \
 #[derive(QueryableByName)]
 struct Found {
     #[diesel(sql_type = Text)]
-    order_id: String,
+    order_id: OrderId,
 }
 
 /// The ids of up to 1,000 orders with this shop id, searching 2,000 channels from `first` on.
-pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: &str) -> Result<Vec<String>, DbError> {
+pub fn by_shop_id(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    first: &str,
+    external_order_id: &str,
+) -> Result<Vec<OrderId>, DbError> {
     let found: Vec<Found> = on_db!(db, conn => sql_query(BY_SHOP_ID)
         .bind::<Text, _>(tenant_id)
         .bind::<Text, _>(first)
@@ -162,7 +168,7 @@ pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: 
 
 /// The ids of the orders that have this value, ignoring case: the newest 1,000 of each kind of
 /// value.
-pub fn find(db: &mut Db, tenant_id: &str, value: &str) -> Result<Vec<String>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, value: &str) -> Result<Vec<OrderId>, DbError> {
     let of_tenant = || orders::table.filter(orders::tenant_id.eq(tenant_id)).select(orders::order_id);
     // Version 0.1 stored order numbers in their own case.
     let mut spellings = BTreeSet::from([value.to_owned(), fold(value)]);
@@ -173,13 +179,13 @@ pub fn find(db: &mut Db, tenant_id: &str, value: &str) -> Result<Vec<String>, Db
     }
     let mut found = Vec::new();
     for value in &spellings {
-        found.extend(on_db!(&mut *db, conn => of_tenant().filter(orders::order_id.eq(value)).load::<String>(conn))?);
+        found.extend(on_db!(&mut *db, conn => of_tenant().filter(orders::order_id.eq(value)).load::<OrderId>(conn))?);
         found.extend(by_shop_id(db, tenant_id, "", value)?);
         found.extend(on_db!(&mut *db, conn => of_tenant()
             .filter(orders::customer_id.eq(value))
             .order(orders::created_at.desc())
             .limit(MAX_MATCHES)
-            .load::<String>(conn))?);
+            .load::<OrderId>(conn))?);
         found.extend(on_db!(&mut *db, conn => order_names::table
             .filter(order_names::tenant_id.eq(tenant_id))
             .filter(order_names::name.eq(value))
@@ -187,7 +193,7 @@ pub fn find(db: &mut Db, tenant_id: &str, value: &str) -> Result<Vec<String>, Db
             .order(order_names::order_id.desc())
             .limit(MAX_MATCHES)
             .select(order_names::order_id)
-            .load::<String>(conn))?);
+            .load::<OrderId>(conn))?);
     }
     Ok(found)
 }

@@ -13,6 +13,7 @@ use diesel::sql_types::Bool;
 use super::{OrderKey, Shop};
 use crate::db::schema::inbox_events as events;
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::{on_db, text_enum};
 
 text_enum! {
@@ -36,7 +37,7 @@ text_enum! {
 #[diesel(table_name = events, treat_none_as_default_value = false)]
 pub struct Event {
     /// The tenant of the shop.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// `dlv_` and a UUID.
     pub event_id: String,
     /// The channel of the shop.
@@ -58,9 +59,9 @@ pub struct Event {
 impl Event {
     /// A pending event without topic and body.
     #[must_use]
-    pub fn new(tenant_id: &str, channel: &str, source: Source, now: Timestamp) -> Event {
+    pub fn new(tenant_id: &TenantId, channel: &str, source: Source, now: Timestamp) -> Event {
         Event {
-            tenant_id: tenant_id.to_owned(),
+            tenant_id: tenant_id.clone(),
             event_id: new_id(),
             channel: channel.to_owned(),
             external_order_id: None,
@@ -129,7 +130,7 @@ pub fn count_pending(db: &mut Db, shop: &Shop) -> Result<i64, DbError> {
 }
 
 /// The tenants and channels that have an event due.
-pub(super) fn channels_due(db: &mut Db) -> Result<Vec<(String, String)>, DbError> {
+pub(super) fn channels_due(db: &mut Db) -> Result<Vec<(TenantId, String)>, DbError> {
     let now = db.now()?;
     Ok(on_db!(db, conn => events::table
         .filter(is_pending())
@@ -162,7 +163,7 @@ pub fn next(db: &mut Db, shop: &Shop) -> Result<Option<Event>, DbError> {
     }
 }
 
-fn find(db: &mut Db, tenant_id: &str, event_id: &str) -> Result<Option<Event>, DbError> {
+fn find(db: &mut Db, tenant_id: &TenantId, event_id: &str) -> Result<Option<Event>, DbError> {
     let row = events::table.find((tenant_id, event_id));
     Ok(on_db!(db, conn => row.select(Event::as_select()).first(conn).optional())?)
 }
@@ -199,7 +200,12 @@ pub fn last_received_at(db: &mut Db, shop: &Shop) -> Result<Option<Timestamp>, D
 /// Marks an event as processed, and keeps it until `forget_at`; `None` deletes it.
 ///
 /// Returns `false` if it was not pending any more. Of two processes, only one gets `true`.
-pub fn complete(db: &mut Db, tenant_id: &str, event_id: &str, forget_at: Option<Timestamp>) -> Result<bool, DbError> {
+pub fn complete(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    event_id: &str,
+    forget_at: Option<Timestamp>,
+) -> Result<bool, DbError> {
     let row = events::table.find((tenant_id, event_id)).filter(events::due_at.is_not_null());
     let changed = on_db!(db, conn => match forget_at {
         Some(at) => {

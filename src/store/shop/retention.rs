@@ -11,6 +11,7 @@ use super::OrderKey;
 use super::events::{self, of_order};
 use crate::db::schema::{inbox_events, issues, shop_orders};
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::store::order;
 use crate::{email, load_skip_locked, on_db};
 
@@ -22,7 +23,7 @@ macro_rules! expired {
 }
 
 /// Whether [`purge`] has anything to do.
-pub fn has_expired(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<bool, DbError> {
+pub fn has_expired(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Result<bool, DbError> {
     let found: (bool, bool, bool) = on_db!(db, conn => diesel::select((
         exists(expired!(inbox_events, tenant_id, now)),
         exists(expired!(shop_orders, tenant_id, now)),
@@ -33,7 +34,7 @@ pub fn has_expired(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<bool,
 }
 
 /// How many rows [`purge`] would process.
-pub fn count_expired(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<i64, DbError> {
+pub fn count_expired(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Result<i64, DbError> {
     Ok(on_db!(db, conn => {
         expired!(inbox_events, tenant_id, now).count().get_result::<i64>(conn)?
             + expired!(shop_orders, tenant_id, now).count().get_result::<i64>(conn)?
@@ -43,7 +44,7 @@ pub fn count_expired(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<i64
 
 /// Removes up to `limit` expired events, snapshots or closed issues inside the caller's
 /// transaction, and returns their number. It skips locked rows.
-pub fn purge(db: &mut Db, tenant_id: &str, now: Timestamp, limit: i64) -> Result<usize, DbError> {
+pub fn purge(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: i64) -> Result<usize, DbError> {
     let due = expired!(inbox_events, tenant_id, now).order(inbox_events::forget_at).limit(limit);
     let ids: Vec<String> = load_skip_locked!(&mut *db, due.select(inbox_events::event_id))?;
     if !ids.is_empty() {
@@ -83,7 +84,7 @@ fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
 
 /// Finds an order with a pending event or an open issue that mentions an e-mail address. Returns
 /// `channel/id`, because such an order may not have been imported.
-pub fn find_in_progress(db: &mut Db, tenant_id: &str, email: &str) -> Result<Option<String>, DbError> {
+pub fn find_in_progress(db: &mut Db, tenant_id: &TenantId, email: &str) -> Result<Option<String>, DbError> {
     for spelling in email::spellings(email).iter().flat_map(|email| json_spellings(email)) {
         let pattern = format!("%{}%", spelling.replace('_', "|_").replace('%', "|%"));
         let mentions = |column: &str| {

@@ -6,6 +6,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::stock_syncs as syncs;
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::on_db;
 
 /// A row of `stock_syncs`, without its lease.
@@ -13,7 +14,7 @@ use crate::on_db;
 #[diesel(table_name = syncs)]
 pub struct StockSync {
     /// The tenant that owns the shop and the ERP.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// The shop's channel. If it is empty, rounds only read the ERP, for clients of the API.
     pub channel: String,
     /// The pieces of each SKU that the shop is not offered.
@@ -61,7 +62,7 @@ pub struct Ending {
 
 /// Enables or resumes a sync, or changes its buffer. The time of the next round stays, because it may be the
 /// end of a lease or of a settle window.
-pub fn enable(db: &mut Db, tenant_id: &str, channel: &str, buffer: i32) -> Result<(), DbError> {
+pub fn enable(db: &mut Db, tenant_id: &TenantId, channel: &str, buffer: i32) -> Result<(), DbError> {
     let now = db.now()?;
     let settings = (
         syncs::buffer.eq(buffer),
@@ -80,14 +81,19 @@ pub fn enable(db: &mut Db, tenant_id: &str, channel: &str, buffer: i32) -> Resul
 
 /// Disables a sync. A running round stops before its next write. Returns `false` if it was not
 /// enabled.
-pub(crate) fn disable(db: &mut Db, tenant_id: &str, channel: &str) -> Result<bool, DbError> {
+pub(crate) fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
     let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
     Ok(on_db!(db, conn => diesel::update(row).set(syncs::enabled.eq(false)).execute(conn))? == 1)
 }
 
 /// Pauses an enabled sync since a time, or resumes it. A running round stops before its next write.
 /// Returns `false` if there is no such sync.
-pub fn set_paused(db: &mut Db, tenant_id: &str, channel: &str, paused_at: Option<Timestamp>) -> Result<bool, DbError> {
+pub fn set_paused(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+    paused_at: Option<Timestamp>,
+) -> Result<bool, DbError> {
     let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
     Ok(on_db!(db, conn => diesel::update(row).set(syncs::paused_at.eq(paused_at)).execute(conn))? == 1)
 }
@@ -99,7 +105,7 @@ fn is_active() -> _ {
 }
 
 /// The enabled syncs of a tenant, ordered by channel.
-pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<StockSync>, DbError> {
+pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<StockSync>, DbError> {
     let enabled = syncs::table.filter(syncs::tenant_id.eq(tenant_id)).filter(syncs::enabled.eq(true));
     Ok(on_db!(db, conn => enabled.order(syncs::channel).select(StockSync::as_select()).load(conn))?)
 }

@@ -9,11 +9,12 @@ use rust_decimal::Decimal;
 use super::{MAX_SKU, NewStock, Quantity, Row, levels, lock, pending, reserved};
 use crate::db::schema::stock;
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::on_db;
 
 /// By SKU, what has to be subtracted from figures that are read after `now`: the pending and the
 /// reserved quantities. The caller should hold a snapshot.
-pub fn claims(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<BTreeMap<String, Decimal>, DbError> {
+pub fn claims(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Result<BTreeMap<String, Decimal>, DbError> {
     let mut claims = BTreeMap::<String, Decimal>::new();
     for (sku, qty) in pending::sums(db, tenant_id, now, None)?.into_iter().chain(reserved(db, tenant_id, None, now)?) {
         *claims.entry(sku).or_default() += Decimal::from(qty);
@@ -23,7 +24,7 @@ pub fn claims(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<BTreeM
 
 /// The figures that an ERP has reported through the API, less what is pending and reserved. A
 /// quantity without `asOf` is not among them, because nothing says which sales it counts.
-pub fn reported(db: &mut Db, tenant_id: &str) -> Result<Figures, DbError> {
+pub fn reported(db: &mut Db, tenant_id: &TenantId) -> Result<Figures, DbError> {
     db.snapshot(|db| {
         let rows: Vec<Row> = on_db!(&mut *db, conn => stock::table
             .filter(stock::tenant_id.eq(tenant_id))
@@ -51,7 +52,7 @@ pub fn storable(figures: &Figures) -> Vec<(String, Quantity)> {
 /// Stores figures that were read at `read_at`, in one transaction. A newer one is not replaced.
 pub fn record(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     figures: &[(String, Quantity)],
     read_at: db::Timestamp,
 ) -> Result<(), DbError> {

@@ -10,6 +10,7 @@ use diesel::sql_types::{Text, Timestamp};
 
 use super::Quantity;
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::money::exact;
 use crate::on_db;
 
@@ -63,13 +64,13 @@ struct Line {
 /// figures that were read at `since` or later.
 pub(super) fn sums(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     since: db::Timestamp,
-    except: Option<&str>,
+    except: Option<&OrderId>,
 ) -> Result<BTreeMap<String, Quantity>, DbError> {
     let lines: Vec<Line> = on_db!(db, conn => sql_query(LINES)
         .bind::<Text, _>(tenant_id)
-        .bind::<Text, _>(except.unwrap_or_default())
+        .bind::<Text, _>(except.map_or("", OrderId::as_str))
         .bind::<Timestamp, _>(since)
         .load(conn))?;
     let mut sums = BTreeMap::new();

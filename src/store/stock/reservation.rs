@@ -11,6 +11,7 @@ use diesel::prelude::*;
 use super::{Level, Quantity, levels, lock};
 use crate::db::schema::{reservation_lines, reservations};
 use crate::db::{self, Db, DbError, Unprepared};
+use crate::id::{OrderId, TenantId};
 use crate::{locked_on_db, on_db};
 
 /// The `held_until` of a line that never expires: the last time that the API can represent.
@@ -32,7 +33,7 @@ pub struct Line {
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
     /// The tenant that owns the stock.
-    pub tenant_id: &'a str,
+    pub tenant_id: &'a TenantId,
     /// Its generated id.
     pub reservation_id: &'a str,
     /// The client that requested it.
@@ -40,7 +41,7 @@ pub struct Wanted<'a> {
     /// The operation that creates it.
     pub operation_id: &'a str,
     /// The order it is for, which must exist.
-    pub order_id: Option<&'a str>,
+    pub order_id: Option<&'a OrderId>,
     /// When it expires; must be after `now`.
     pub expires_at: Option<db::Timestamp>,
     /// Its lines, at least one.
@@ -90,11 +91,11 @@ pub fn sums(lines: &[Line]) -> BTreeMap<&str, Quantity> {
 #[derive(Insertable)]
 #[diesel(table_name = reservations, treat_none_as_default_value = false)]
 struct NewReservation<'a> {
-    tenant_id: &'a str,
+    tenant_id: &'a TenantId,
     reservation_id: &'a str,
     client_id: &'a str,
     operation_id: &'a str,
-    order_id: Option<&'a str>,
+    order_id: Option<&'a OrderId>,
     expires_at: Option<db::Timestamp>,
     created_at: db::Timestamp,
 }
@@ -102,7 +103,7 @@ struct NewReservation<'a> {
 #[derive(Insertable)]
 #[diesel(table_name = reservation_lines)]
 struct NewLine<'a> {
-    tenant_id: &'a str,
+    tenant_id: &'a TenantId,
     reservation_id: &'a str,
     line_no: i32,
     sku: &'a str,
@@ -174,7 +175,7 @@ impl ReservationState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// The order that the reservation is for.
-    pub order_id: Option<String>,
+    pub order_id: Option<OrderId>,
     /// Its previous state. Only [`ReservationState::Reserved`] changes to released.
     pub state: ReservationState,
 }
@@ -182,7 +183,7 @@ pub struct Found {
 /// Releases a reservation's stock, if it holds any. Returns `None` if it does not exist.
 pub fn release(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     reservation_id: &str,
     now: db::Timestamp,
 ) -> Result<Option<Found>, DbError> {
@@ -192,7 +193,7 @@ pub fn release(
         reservations::released_at,
     ));
     let row = locked_on_db!(&mut *db, query, (conn, rows) =>
-        rows.first::<(Option<String>, Option<db::Timestamp>, Option<db::Timestamp>)>(conn).optional())?;
+        rows.first::<(Option<OrderId>, Option<db::Timestamp>, Option<db::Timestamp>)>(conn).optional())?;
     let Some((order_id, expires_at, released_at)) = row else { return Ok(None) };
     let state = ReservationState::at(now, expires_at, released_at);
     // An expired reservation keeps its state, but its lines are freed too: the clock may be ahead.
@@ -207,7 +208,12 @@ pub fn release(
 
 /// Releases all reservations of an order, including expired ones, and returns their number. The
 /// order must be locked, so that none is added concurrently.
-pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::Timestamp) -> Result<usize, DbError> {
+pub fn release_of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    now: db::Timestamp,
+) -> Result<usize, DbError> {
     // A concurrent release locks only one row, so the lock order does not matter here.
     let released: Vec<String> = on_db!(&mut *db, conn => diesel::update(reservations::table
             .filter(reservations::tenant_id.eq(tenant_id))
@@ -226,7 +232,7 @@ pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::T
 /// that many.
 pub fn holds_lines(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     lines: &[Line],
     count: usize,
     now: db::Timestamp,
@@ -243,7 +249,7 @@ pub fn holds_lines(
 }
 
 /// The number of lines in an order's reservations, in any state.
-pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
+pub fn lines_of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<i64, DbError> {
     // No join: without statistics for the tenant, PostgreSQL compares every reservation with every
     // line.
     let of_order: Vec<String> = on_db!(&mut *db, conn => Unprepared(reservations::table
@@ -261,7 +267,7 @@ pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i6
         .get_result(conn))?)
 }
 
-fn free_lines(db: &mut Db, tenant_id: &str, reservation_ids: &[String]) -> Result<(), DbError> {
+fn free_lines(db: &mut Db, tenant_id: &TenantId, reservation_ids: &[String]) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(reservation_lines::table
             .filter(reservation_lines::tenant_id.eq(tenant_id))
             .filter(reservation_lines::reservation_id.eq_any(reservation_ids)))
@@ -278,7 +284,7 @@ pub struct Reservation {
     /// The operation that created it.
     pub operation_id: String,
     /// The order it is for.
-    pub order_id: Option<String>,
+    pub order_id: Option<OrderId>,
     /// When it expires.
     pub expires_at: Option<db::Timestamp>,
     /// When it was created.
@@ -293,14 +299,14 @@ pub struct Reservation {
 #[diesel(table_name = reservations)]
 struct Row {
     operation_id: String,
-    order_id: Option<String>,
+    order_id: Option<OrderId>,
     expires_at: Option<db::Timestamp>,
     released_at: Option<db::Timestamp>,
     created_at: db::Timestamp,
 }
 
 /// Finds a reservation by id, with its state at the database time.
-pub fn find(db: &mut Db, tenant_id: &str, reservation_id: &str) -> Result<Option<Reservation>, DbError> {
+pub fn find(db: &mut Db, tenant_id: &TenantId, reservation_id: &str) -> Result<Option<Reservation>, DbError> {
     db.snapshot(|db| {
         let row = on_db!(&mut *db, conn => reservations::table
             .find((tenant_id, reservation_id))

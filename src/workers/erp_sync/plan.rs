@@ -10,6 +10,7 @@ use rust_decimal::Decimal;
 
 use crate::connectors::ChangedSale;
 use crate::connectors::mapping::Mappings;
+use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode};
 use crate::store::order::{Fulfilment, Status};
 use crate::store::refund::refunded_of;
@@ -22,7 +23,7 @@ const MAX_SHIPMENTS: usize = 100;
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// The order's id.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// Its content.
     pub order: Order,
     /// The mappings of the ERP's connection.
@@ -134,7 +135,7 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts) -> Vec<Actio
                 let is_final = sale.is_finished && later.is_empty();
                 let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;
                 let shipment = Shipment {
-                    order_id: facts.order_id.clone(),
+                    order_id: facts.order_id.to_string(),
                     external_shipment_id: name,
                     carrier,
                     tracking_number,

@@ -15,6 +15,7 @@ use rust_decimal::Decimal;
 
 use crate::connectors::Capabilities;
 use crate::db::Timestamp;
+use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode, State};
 use crate::problem::Code;
 use crate::store::order::{CancelledBy, Fulfilment, Status};
@@ -110,7 +111,7 @@ pub enum EventKind {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct OurOrder {
     /// Our id of the order, not the shop's.
-    pub order_id: String,
+    pub order_id: OrderId,
     /// The `Snapshot::identity` of the shop's order that it was imported from.
     pub identity: Option<String>,
     /// The stored order with all its lines.

@@ -260,7 +260,7 @@ impl Job<'_> {
         let trace_id = self.event.trace_id().to_owned();
         let request = CommandRequest { body: body.into_bytes(), trace_id, ..CommandRequest::default() };
         let of_order = |request, version: Option<&i64>| CommandRequest {
-            parameters: ours.iter().map(|ours| (ORDER_ID.to_owned(), ours.order_id.clone())).collect(),
+            parameters: ours.iter().map(|ours| (ORDER_ID.to_owned(), ours.order_id.to_string())).collect(),
             if_match: version.map(|version| format!("\"{version}\"")),
             ..request
         };

@@ -105,7 +105,8 @@ mod tests {
                 deleted: date.is_none(),
                 ..Snapshot::default()
             };
-            let applied = apply(stored, &Event::new("acme", "shop", source, at(second)), topic, Some(Ok(snapshot)));
+            let applied =
+                apply(stored, &Event::new(&"acme".into(), "shop", source, at(second)), topic, Some(Ok(snapshot)));
             stored = Some((applied.row, Some(applied.current)));
         }
         let current = stored.unwrap().1.unwrap();

@@ -162,7 +162,7 @@ mod tests {
         OpenIssue::DeadLetter(DeadLetter {
             since: at(minute),
             reason: Reason::Rejected,
-            order_id: String::new(),
+            order_id: "ord_1".into(),
             operation_id: String::new(),
             kind: Kind::Erp(MessageType::OrderCreated),
             last_outcome: Some(Outcome::Rejected),

@@ -6,6 +6,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::recipients;
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::{on_db, text_enum};
 
 text_enum! {
@@ -23,7 +24,7 @@ text_enum! {
 #[diesel(table_name = recipients)]
 pub struct Recipient {
     /// The tenant whose outages and issues are reported.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// An email address, or the name of the variable that holds a webhook's URL.
     pub address: String,
     /// Which of the two it is.
@@ -49,7 +50,7 @@ impl Recipient {
 /// Adds a recipient, or changes its link. It is checked at once.
 pub fn add(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     channel: Channel,
     address: &str,
     desk_url: Option<&str>,
@@ -70,12 +71,12 @@ pub fn add(
 }
 
 /// Removes a recipient. Returns `false` if there is none with this address.
-pub fn remove(db: &mut Db, tenant_id: &str, address: &str) -> Result<bool, DbError> {
+pub fn remove(db: &mut Db, tenant_id: &TenantId, address: &str) -> Result<bool, DbError> {
     Ok(on_db!(db, conn => diesel::delete(recipients::table.find((tenant_id, address))).execute(conn))? == 1)
 }
 
 /// The recipients of a tenant, ordered by address.
-pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Recipient>, DbError> {
+pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Recipient>, DbError> {
     let rows = recipients::table.filter(recipients::tenant_id.eq(tenant_id)).order(recipients::address);
     Ok(on_db!(db, conn => rows.select(Recipient::as_select()).load(conn))?)
 }

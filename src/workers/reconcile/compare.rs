@@ -126,7 +126,7 @@ mod tests {
 
     fn local(status: Status) -> Order {
         Order {
-            position: Position { created_at: chrono::NaiveDateTime::default(), order_id: "ord_1".to_owned() },
+            position: Position { created_at: chrono::NaiveDateTime::default(), order_id: "ord_1".into() },
             reference: "web/1".to_owned(),
             status,
             currency: "EUR".to_owned(),

@@ -8,6 +8,7 @@ use rust_decimal::Decimal;
 use crate::connectors::{MessageType, message};
 use crate::db::schema::{order_lines, orders, outbox};
 use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::json::{self, Json};
 use crate::on_db;
 use crate::outbox::Kind;
@@ -19,7 +20,7 @@ use crate::workers::reconcile::reexport::{ExportState, export_states};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Position {
     pub(super) created_at: db::Timestamp,
-    pub(super) order_id: String,
+    pub(super) order_id: OrderId,
 }
 
 /// The fields of one of our orders that are compared.
@@ -39,7 +40,7 @@ pub(super) struct Order {
 #[derive(Queryable, Selectable)]
 #[diesel(table_name = orders)]
 struct Row {
-    order_id: String,
+    order_id: OrderId,
     created_at: db::Timestamp,
     reference: String,
     status: Status,
@@ -49,7 +50,12 @@ struct Row {
 }
 
 /// Counts the tenant's orders created between `since` and `until`.
-pub(super) fn count(db: &mut Db, tenant_id: &str, since: db::Timestamp, until: db::Timestamp) -> Result<i64, DbError> {
+pub(super) fn count(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+    until: db::Timestamp,
+) -> Result<i64, DbError> {
     let count = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::created_at.between(since, until))
@@ -61,7 +67,7 @@ pub(super) fn count(db: &mut Db, tenant_id: &str, since: db::Timestamp, until: d
 /// Up to `limit` orders created between `since` and `until`, after the cursor, oldest first.
 pub(super) fn page(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     since: db::Timestamp,
     until: db::Timestamp,
     after: Option<&Position>,
@@ -82,7 +88,7 @@ pub(super) fn page(
 }
 
 /// Our orders with these references.
-pub(super) fn of_references(db: &mut Db, tenant_id: &str, references: &[String]) -> Result<Vec<Order>, DbError> {
+pub(super) fn of_references(db: &mut Db, tenant_id: &TenantId, references: &[String]) -> Result<Vec<Order>, DbError> {
     let mut rows = Vec::new();
     for reference in references {
         let row: Option<Row> = match identity(reference) {
@@ -105,15 +111,15 @@ pub(super) fn of_references(db: &mut Db, tenant_id: &str, references: &[String])
 }
 
 /// Adds each order's line count and export state.
-fn with_details(db: &mut Db, tenant_id: &str, rows: Vec<Row>) -> Result<Vec<Order>, DbError> {
-    let order_ids: Vec<String> = rows.iter().map(|row| row.order_id.clone()).collect();
-    let lines: Vec<(String, i64)> = on_db!(&mut *db, conn => order_lines::table
+fn with_details(db: &mut Db, tenant_id: &TenantId, rows: Vec<Row>) -> Result<Vec<Order>, DbError> {
+    let order_ids: Vec<OrderId> = rows.iter().map(|row| row.order_id.clone()).collect();
+    let lines: Vec<(OrderId, i64)> = on_db!(&mut *db, conn => order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
         .filter(order_lines::order_id.eq_any(&order_ids))
         .group_by(order_lines::order_id)
         .select((order_lines::order_id, diesel::dsl::count_star()))
         .load(conn))?;
-    let lines: HashMap<String, i64> = lines.into_iter().collect();
+    let lines: HashMap<OrderId, i64> = lines.into_iter().collect();
     let mut exports = export_states(db, tenant_id, &order_ids)?;
     rows.into_iter()
         .map(|row| {
@@ -133,7 +139,11 @@ fn with_details(db: &mut Db, tenant_id: &str, rows: Vec<Row>) -> Result<Vec<Orde
 
 /// The message id and the payload of an order's latest export, with the order as it is now: its
 /// sale follows amendments and refunds.
-pub(super) fn latest_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(String, String)>, DbError> {
+pub(super) fn latest_export(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<(String, String)>, DbError> {
     let found: Option<(String, String)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -155,7 +165,7 @@ pub(super) fn latest_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Res
 
 /// A message id and payload for an order whose export has expired. They are enough for a lookup,
 /// and are never sent.
-pub(super) fn placeholder(order_id: &str, reference: &str) -> (String, String) {
+pub(super) fn placeholder(order_id: &OrderId, reference: &str) -> (String, String) {
     let fields = [("type", MessageType::OrderCreated.as_str()), ("reference", reference), ("orderId", order_id)];
     let payload = Json::object(fields.map(|(name, value)| (name, value.into())));
     (format!("msg_{}", uuid::Uuid::now_v7().simple()), payload.to_string())

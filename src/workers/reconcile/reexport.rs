@@ -12,6 +12,7 @@ use diesel::prelude::*;
 use crate::connectors::MessageType;
 use crate::db::schema::{claims, operations, orders, outbox};
 use crate::db::{Db, DbError};
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::outbox::{self as messages, Cause, Kind, State};
 use crate::store::audit_log::{self, Entry};
@@ -42,11 +43,11 @@ pub enum ExportState {
 /// customer's data.
 pub fn export_states(
     db: &mut Db,
-    tenant_id: &str,
-    order_ids: &[String],
-) -> Result<BTreeMap<String, ExportState>, DbError> {
+    tenant_id: &TenantId,
+    order_ids: &[OrderId],
+) -> Result<BTreeMap<OrderId, ExportState>, DbError> {
     let its_order = orders::tenant_id.eq(outbox::tenant_id).and(orders::order_id.eq(outbox::order_id));
-    let exports: Vec<(String, String, Kind, State)> = on_db!(db, conn => outbox::table
+    let exports: Vec<(OrderId, String, Kind, State)> = on_db!(db, conn => outbox::table
         .inner_join(orders::table.on(its_order))
         .filter(orders::erased_at.is_null())
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -83,11 +84,16 @@ pub struct ReexportRequest<'a> {
 
 /// Queues a re-export of a `confirmed` order. Returns `false` and writes nothing if the order has
 /// another status by now, or its latest export is not delivered.
-pub fn reexport(db: &mut Db, tenant_id: &str, order_id: &str, request: ReexportRequest<'_>) -> Result<bool, DbError> {
+pub fn reexport(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    request: ReexportRequest<'_>,
+) -> Result<bool, DbError> {
     db.transaction(LOCK_WAIT, |db| {
         let Some(order) = order::lock(db, tenant_id, order_id)? else { return Ok(false) };
         // The messages of the order cannot change while its row is locked.
-        let export_state = export_states(db, tenant_id, &[order_id.to_owned()])?.remove(order_id);
+        let export_state = export_states(db, tenant_id, std::slice::from_ref(order_id))?.remove(order_id);
         let (Some(ExportState::Delivered(message_id)), Status::Confirmed) = (export_state, order.status) else {
             return Ok(false);
         };
@@ -116,7 +122,7 @@ pub fn reexport(db: &mut Db, tenant_id: &str, order_id: &str, request: ReexportR
 
 /// Inserts an operation that no client submitted. It gets a claim like any other, so that retention
 /// deletes it.
-fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &str, who: &str) -> Result<(), DbError> {
+fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &OrderId, who: &str) -> Result<(), DbError> {
     let claim = (
         claims::tenant_id.eq(cause.tenant_id),
         claims::client_id.eq(who),

@@ -5,6 +5,7 @@ use diesel::prelude::*;
 
 use crate::db::schema::{connections, outbox};
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::on_db;
 use crate::outbox::State;
 use crate::store::connection::outcome::Outcome;
@@ -13,7 +14,7 @@ use crate::store::connection::outcome::Outcome;
 /// relay then looks each one up before sending, or leaves it to an operator if there is no lookup.
 ///
 /// Also stores the time of the restore in the connections, because shops may resend lost orders.
-pub fn mark_outcomes_unknown(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<usize, DbError> {
+pub fn mark_outcomes_unknown(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Result<usize, DbError> {
     on_db!(&mut *db, conn => diesel::update(connections::table.filter(connections::tenant_id.eq(tenant_id)))
         .set(connections::restored_at.eq(now))
         .execute(conn))?;

@@ -8,6 +8,7 @@ use diesel::sql_types::{Bool, Text, Timestamp};
 
 use crate::db::schema::{connections, outbox};
 use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::on_db;
 use crate::outbox::{PENDING, Queue, State};
 use crate::store::connection::Destination;
@@ -18,7 +19,7 @@ const CLOCK_MARGIN: Duration = Duration::from_secs(10);
 #[derive(QueryableByName)]
 struct DueQueue {
     #[diesel(sql_type = Text)]
-    tenant_id: String,
+    tenant_id: TenantId,
     #[diesel(sql_type = Text)]
     destination: String,
 }

@@ -16,6 +16,7 @@ use super::circuit_breaker::{BreakerState, CircuitBreaker};
 use super::due;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::OrderId;
 use crate::outbox::attempt::{self, AttemptCode};
 use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
 use crate::store::connection::outcome::Outcome;
@@ -47,7 +48,7 @@ struct Candidate {
     message_id: String,
     operation_id: String,
     kind: Kind,
-    order_id: String,
+    order_id: OrderId,
     state: State,
     next_attempt_at: Timestamp,
     attempts: i32,
@@ -208,7 +209,7 @@ fn blocked(db: &mut Db, connection: &Connection, candidates: &[Candidate]) -> Re
     if followers.is_empty() {
         return Ok(Vec::new());
     }
-    let order_ids: Vec<&str> = followers.iter().map(|follower| follower.order_id.as_str()).collect();
+    let order_ids: Vec<&OrderId> = followers.iter().map(|follower| &follower.order_id).collect();
     let next = ordering::next(db, &connection.tenant_id, connection.destination, &order_ids)?;
     let blocked = followers.into_iter().filter(|follower| !next.contains(&follower.message_id));
     Ok(blocked.map(|follower| follower.message_id.clone()).collect())
@@ -252,7 +253,7 @@ fn begin_attempts(
     if chosen.is_empty() {
         return Ok(Vec::new());
     }
-    let tenant_id = connection.tenant_id.as_str();
+    let tenant_id = &connection.tenant_id;
     let message_ids: Vec<String> = chosen.iter().map(|candidate| candidate.message_id.clone()).collect();
     // The message id is appended, so one statement gives each message its own token.
     let token = uuid::Uuid::new_v4().simple().to_string();
@@ -275,7 +276,7 @@ fn begin_attempts(
     let mut payloads: HashMap<String, String> = payloads.into_iter().collect();
     attempt::begin(db, tenant_id, &message_ids, now)?;
     let leased = chosen.into_iter().map(|candidate| Leased {
-        tenant_id: tenant_id.to_owned(),
+        tenant_id: tenant_id.clone(),
         token: format!("{token}{}", candidate.message_id),
         payload: payloads.remove(&candidate.message_id).expect("the row is locked"),
         kind: candidate.kind,

@@ -17,6 +17,7 @@ use super::report::FinishedAttempt;
 use super::retry::{self, Plan};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::{OrderId, TenantId};
 use crate::issues::{self, IssueCode};
 use crate::on_db;
 use crate::order::transition::{self, Transition};
@@ -119,13 +120,13 @@ fn found_lost_order(erp: &Connection, recorded: &[&FinishedAttempt], policy: &De
 /// Records attempts of different orders. Returns the ids of the messages that were written.
 fn record(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     batch: &[&FinishedAttempt],
     policy: &DeliveryPolicy,
     now: Timestamp,
 ) -> Result<Vec<String>, DbError> {
     // Lock orders before messages, as every command does.
-    let order_ids: Vec<&str> = batch.iter().map(|attempt| attempt.leased.order_id.as_str()).collect();
+    let order_ids: Vec<&OrderId> = batch.iter().map(|attempt| &attempt.leased.order_id).collect();
     let orders = order::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
     for attempt in batch {
@@ -211,7 +212,7 @@ impl MessageChange {
 /// messages that were written.
 pub fn write(
     db: &mut Db,
-    tenant_id: &str,
+    tenant_id: &TenantId,
     results: &[(&Leased, &Result<Receipt, Failure>, Plan)],
     now: Timestamp,
 ) -> Result<Vec<String>, DbError> {
@@ -269,7 +270,7 @@ fn write_late(
 }
 
 /// Releases leases whose messages were not sent. They are due again, with their budget unchanged.
-pub(super) fn release(db: &mut Db, tenant_id: &str, unsent: &[Leased]) -> Result<(), DbError> {
+pub(super) fn release(db: &mut Db, tenant_id: &TenantId, unsent: &[Leased]) -> Result<(), DbError> {
     let result = Err(Failure::NotDelivered("the service stopped before it was sent".to_owned()));
     db.transaction(LOCK_WAIT, |db| {
         let now = db.now()?;

@@ -11,6 +11,7 @@ use diesel::prelude::*;
 use crate::commands::key_expiry::delete_expired;
 use crate::db::schema::{claims, operations};
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::store::api_key;
 use crate::store::shop::retention as inbox;
 use crate::{load_skip_locked, on_db};
@@ -41,7 +42,7 @@ impl Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
     /// A batch touches the rows of only this tenant.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Which kind of expired data the batch removes.
     pub step: Step,
     /// How many keys, response bodies or webhook events were deleted; at most the batch size.
@@ -53,7 +54,7 @@ pub struct Batch {
 pub struct Sweep {
     now: Timestamp,
     limit: usize,
-    waiting: VecDeque<(String, Step)>,
+    waiting: VecDeque<(TenantId, Step)>,
 }
 
 impl Sweep {
@@ -121,21 +122,21 @@ const LOCK_WAIT: Duration = Duration::from_millis(200);
 /// A tenant's operations past the key retention. Operations that are not final never expire.
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn keys_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
+fn keys_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
     operations::table.filter(operations::tenant_id.eq(tenant_id)).filter(operations::remember_until.le(now))
 }
 
 /// A tenant's operations past the response TTL whose response body is still stored.
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn bodies_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
+fn bodies_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
     operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::reply_body.is_not_null())
         .filter(operations::replay_until.le(now))
 }
 
-fn first_step(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<Option<Step>, DbError> {
+fn first_step(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Result<Option<Step>, DbError> {
     let due: (bool, bool) = on_db!(&mut *db, conn => diesel::select((
         exists(keys_due(tenant_id, now)),
         exists(bodies_due(tenant_id, now)),
@@ -153,7 +154,7 @@ fn first_step(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<Option<Ste
 ///
 /// Operations and claims are not joined: the planner assumes that a key's four columns are
 /// independent, underestimates the join, and scans whole tables for each batch.
-fn forget_keys(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
+fn forget_keys(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: usize) -> Result<usize, DbError> {
     let due = keys_due(tenant_id, now).order(operations::remember_until).limit(rows(limit)).select((
         operations::client_id,
         operations::command,
@@ -180,7 +181,7 @@ fn forget_keys(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Re
 }
 
 /// Deletes up to `limit` stored response bodies and their field digests, oldest first.
-fn drop_bodies(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
+fn drop_bodies(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: usize) -> Result<usize, DbError> {
     let found =
         bodies_due(tenant_id, now).order(operations::replay_until).limit(rows(limit)).select(operations::operation_id);
     let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
@@ -200,7 +201,7 @@ fn rows(limit: usize) -> i64 {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Due {
     /// The tenant that has expired data.
-    pub tenant_id: String,
+    pub tenant_id: TenantId,
     /// Idempotency keys.
     pub keys: i64,
     /// Response bodies, excluding those of these keys.

@@ -281,7 +281,7 @@ on_both_databases! {
             world.database().execute(PLAN_OF);
         }
         let statements = statements_of(world.database(), |db| {
-            assert_eq!(search::orders(db, TENANT, "name-77", Keys::OfTenant).expect("it works"), ["ord_77"]);
+            assert_eq!(search::orders(db, TENANT, "name-77", Keys::OfTenant).expect("it works"), ["ord_77".into()]);
         });
         let searches = ["orders", "order_names", "operations"];
         let of_tables: Vec<&String> =
@@ -306,7 +306,7 @@ on_postgres! {
         );
         let filter = search::Filter { changed_since: "2021-01-01T00:00:00".parse().ok(), ..search::Filter::default() };
         let read = crate::workers::retention::connect(world.database()).snapshot(|db| {
-            assert_eq!(search::page(db, TENANT, &filter, 20)?.ids, ["ord_1"]);
+            assert_eq!(search::page(db, TENANT, &filter, 20)?.ids, ["ord_1".into()]);
             let read = diesel::select(sql::<BigInt>("pg_stat_get_xact_tuples_returned('orders_by_time'::regclass)"));
             Ok(order_service::on_db!(db, conn => read.get_result::<i64>(conn))?)
         });

@@ -23,7 +23,7 @@ async fn submit_order(database: &Database, service: &Service, scopes: &[&str]) -
 
 fn owner(database: &Database, scopes: &[&str]) -> Principal {
     let mut db = Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
-    let key = api_key::issue(&mut db, "acme", "import", scopes).expect("a key can be issued");
+    let key = api_key::issue(&mut db, &"acme".into(), "import", scopes).expect("a key can be issued");
     api_key::authenticate(&mut db, &key).expect("the database answers").expect("the key is valid")
 }
 

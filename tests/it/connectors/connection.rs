@@ -50,7 +50,7 @@ on_both_databases! {
         let run = |arguments: &[&str]| process::run_into_closed_pipe(world.database().url(), arguments).code();
         assert_eq!(run(&["erp", "set", "--tenant", TENANT, "--kind", "sandbox"]), Some(0));
         assert_eq!(world.count("connections WHERE kind = 'sandbox'"), 1);
-        assert_eq!([TENANT, "nobody"].map(|tenant| run(&["erp", "check", "--tenant", tenant])), [Some(0), Some(1)]);
+        assert_eq!([TENANT.as_str(), "nobody"].map(|tenant| run(&["erp", "check", "--tenant", tenant])), [Some(0), Some(1)]);
     }
 
     async fn untrusted_certificate_pauses_the_connection(world: World) {

@@ -93,7 +93,7 @@ on_postgres! {
     async fn a_worker_outage_fails_only_the_requests_of_its_tenants(world: World) {
         world.database().execute(STAND_IN);
         let erp = FakeErp::start();
-        for tenant in [TENANT, "other"] {
+        for tenant in [TENANT.as_str(), "other"] {
             world.caller(tenant, "shop", &["orders:write"]);
             connect(&world, tenant, &erp, "lookup");
         }

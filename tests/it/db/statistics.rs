@@ -3,6 +3,7 @@
 
 use order_service::api::search::{self, Filter};
 use order_service::db::{Db, migrate};
+use order_service::id::OrderId;
 use order_service::issues;
 use order_service::store::shipment;
 use order_service::store::shop::{OrderKey, events};
@@ -40,19 +41,20 @@ fn small_lookups_do_not_scan_the_tenant() {
         let plans: Vec<String> = statements_of(&database, work).iter().flat_map(|sql| plan(&database, sql)).collect();
         assert!(plans.first().is_some_and(|step| step.contains(index)), "{index}: {plans:?}");
     };
-    let (ids, name) = (["a", "b", "c", "d"], Some("nobody".to_owned()));
-    by("(tenant_id=? AND order_id=?)", &|db| drop(shipment::of_orders(db, "acme", &ids)));
+    let ids = ["a", "b", "c", "d"].map(OrderId::from);
+    let name = Some("nobody".to_owned());
+    by("(tenant_id=? AND order_id=?)", &|db| drop(shipment::of_orders(db, &"acme".into(), &ids.each_ref())));
     by("COVERING INDEX outbox_by_due", &|db| drop(order_service::outbox::backlog(db)));
-    by("issues_open", &|db| drop(issues::stored::oldest(db, "acme", 1_000)));
-    let key = OrderKey::new("acme", "shop", "1");
+    by("issues_open", &|db| drop(issues::stored::oldest(db, &"acme".into(), 1_000)));
+    let key = OrderKey::new(&"acme".into(), "shop", "1");
     by("issues_of_order", &|db| drop(issues::of_order(db, &key)));
     by("inbox_events_of_order", &|db| drop(events::first_pending(db, &key)));
     for (index, filter) in [
-        ("(tenant_id=? AND order_id=?)", Filter { ids: Some(ids.map(str::to_owned).into()), ..Filter::default() }),
+        ("(tenant_id=? AND order_id=?)", Filter { ids: Some(ids.to_vec()), ..Filter::default() }),
         ("orders_by_customer", Filter { customer_id: name.clone(), ..Filter::default() }),
         ("orders_by_channel", Filter { channel: name, ..Filter::default() }),
     ] {
-        by(index, &|db| drop(search::page(db, "acme", &filter, 100)));
+        by(index, &|db| drop(search::page(db, &"acme".into(), &filter, 100)));
     }
 }
 

@@ -155,7 +155,8 @@ fn stored_sentences_become_codes() {
         assert_eq!(counts, [5, 1]);
 
         let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
-        let issues = ["acme", "globex"].map(|tenant| dead_letters::list(&mut db, tenant, None, 100).expect("a list"));
+        let issues =
+            ["acme", "globex"].map(|tenant| dead_letters::list(&mut db, &tenant.into(), None, 100).expect("a list"));
         let mut codes: Vec<String> =
             issues.concat().iter().map(|issue| format!("{} {}", issue.code(), issue.kind.as_str())).collect();
         codes.sort();

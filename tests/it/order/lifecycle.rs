@@ -308,7 +308,7 @@ impl ShopCase {
             Ours::CancelledElsewhere => (Status::Cancelled, Some(CancelledBy::Operator)),
         };
         Some(OurOrder {
-            order_id: "ord_1".to_owned(),
+            order_id: "ord_1".into(),
             identity: None,
             content: order(2),
             status,
@@ -416,7 +416,7 @@ impl ErpCase {
         };
         let refunds = Vec::from_iter(self.refunds.amount().map(refund));
         erp::Facts {
-            order_id: "o".to_owned(),
+            order_id: "o".into(),
             order: order(2),
             mappings: order_service::connectors::mapping::Mappings::default(),
             status: self.status,

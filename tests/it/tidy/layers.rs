@@ -22,12 +22,13 @@ const LAYERS: &[&str] = &[
     "telemetry",
     "config",
     "problem",
+    "id",
 ];
 
 const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
 /// The modules that may use Diesel. There is no repository layer: a read handler has its own query.
 const STORAGE: &[&str] =
-    &["desk", "api", "workers", "commands", "order", "issues", "outbox", "idempotency", "store", "db"];
+    &["desk", "api", "workers", "commands", "order", "issues", "outbox", "idempotency", "store", "db", "id"];
 
 /// Crates by name prefix, and the modules that may use them.
 const CRATES: &[(&str, &[&str])] = &[

@@ -146,7 +146,7 @@ fn kill_now_and_then(
 /// A client of a tenant, with a new API key.
 fn client_of(database: &Database, tenant: &str, address: SocketAddr) -> Caller {
     let mut db = Db::open(&config(database.url(), &[]).database).expect("the database of the test takes connections");
-    let api_key = api_key::issue(&mut db, tenant, "shop", &["orders:write", "orders:read"]);
+    let api_key = api_key::issue(&mut db, &tenant.into(), "shop", &["orders:write", "orders:read"]);
     Caller::new(address, Some(api_key.unwrap_or_else(|error| panic!("a key can be issued: {error}"))))
 }
 

@@ -53,7 +53,7 @@ pub fn lease_for_erp(db: &mut Db, tenant: &str, terms: LeasePolicy) -> Option<(C
 
 /// The queue of a tenant's messages to its ERP.
 pub fn erp_queue(tenant: &str) -> Queue {
-    Queue { tenant_id: tenant.to_owned(), destination: Destination::Erp }
+    Queue { tenant_id: tenant.into(), destination: Destination::Erp }
 }
 
 /// A relay that runs only when the test calls it.
@@ -176,7 +176,7 @@ pub fn connect_on(database: &Database, tenant: &str, url: &str, unknown_outcome:
 
 /// Connects a tenant to the sandbox.
 pub fn connect_sandbox(world: &World, tenant: &str) {
-    set(world, &Connection::new(tenant, Destination::Erp, "sandbox"));
+    set(world, &Connection::new(&tenant.into(), Destination::Erp, "sandbox"));
 }
 
 /// Configures an existing tenant to have no ERP.
@@ -186,7 +186,7 @@ pub fn connect_to_none(world: &World, tenant: &str) {
 
 /// As [`connect_to_none`], on this database.
 pub fn connect_to_none_on(database: &Database, tenant: &str) {
-    set_on(database, &Connection::new(tenant, Destination::Erp, "none"));
+    set_on(database, &Connection::new(&tenant.into(), Destination::Erp, "none"));
 }
 
 /// The default client, of a tenant without an ERP. Its operations are final immediately.
@@ -199,7 +199,7 @@ pub fn shop_without_erp(world: &World) -> Caller {
 /// A connection to this URL, with the tests' secret.
 pub fn remote(tenant: &str, channel: Destination, kind: &str, url: &str) -> Connection {
     let secret_name = Some(SECRET.0.to_owned());
-    Connection { url: Some(url.to_owned()), secret_name, ..Connection::new(tenant, channel, kind) }
+    Connection { url: Some(url.to_owned()), secret_name, ..Connection::new(&tenant.into(), channel, kind) }
 }
 
 /// Stores a connection without validating it.

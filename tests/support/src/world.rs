@@ -15,6 +15,7 @@ use actix_web::rt::task::JoinHandle;
 use futures_util::FutureExt;
 use order_service::app::{App, StartError};
 use order_service::db::{Db, OpenError};
+use order_service::id::TenantId;
 use order_service::store::api_key;
 use serde_json::Value;
 
@@ -32,7 +33,7 @@ const LIMIT: Duration = Duration::from_mins(15);
 const RESTART_LIMIT: Duration = Duration::from_mins(3);
 
 /// The tenant of [`World::shop`].
-pub const TENANT: &str = "acme";
+pub const TENANT: &TenantId = &TenantId::from_static("acme");
 /// The client of [`World::shop`].
 pub const CLIENT: &str = "shop";
 /// The scopes of [`World::shop`].
@@ -243,5 +244,6 @@ impl Resources {
 /// Creates an API key and returns it.
 pub fn issue_api_key(database: &Database, tenant: &str, client: &str, scopes: &[&str]) -> String {
     let mut db = Db::open(&config(database.url(), &[]).database).expect("the database of the test takes connections");
-    api_key::issue(&mut db, tenant, client, scopes).unwrap_or_else(|error| panic!("a key can be issued: {error}"))
+    api_key::issue(&mut db, &tenant.into(), client, scopes)
+        .unwrap_or_else(|error| panic!("a key can be issued: {error}"))
 }

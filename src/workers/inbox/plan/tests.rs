@@ -45,7 +45,7 @@ fn in_sync() -> Facts {
         ..Snapshot::default()
     };
     let ours = OurOrder {
-        order_id: "ord_1".to_owned(),
+        order_id: "ord_1".into(),
         identity: previous.identity.clone(),
         content: order(20),
         status: Status::Accepted,

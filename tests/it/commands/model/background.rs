@@ -21,7 +21,7 @@ impl Runner<'_, '_> {
     pub(super) fn set_rights(&mut self, client: usize, slot: usize, rights: Rights) {
         // A new key stands for a changed one whose cache entry has expired, without the wait.
         let tenant = &self.names.tenants[TENANT_OF[client]];
-        let secret = order_service::store::api_key::issue(self.fixture.db, tenant, CLIENTS[client], &READ)
+        let secret = order_service::store::api_key::issue(self.fixture.db, &tenant.into(), CLIENTS[client], &READ)
             .expect("a key is issued");
         let key = &mut self.api_keys[client][slot];
         key.caller = key.caller.with_api_key(Some(secret));

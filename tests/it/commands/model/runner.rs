@@ -91,7 +91,7 @@ impl<'a, 'b> Runner<'a, 'b> {
             .map(|client| {
                 [0, 1].map(|_| {
                     let tenant = &names.tenants[TENANT_OF[client]];
-                    let key = api_key::issue(fixture.db, tenant, CLIENTS[client], &[READ, WRITE].concat());
+                    let key = api_key::issue(fixture.db, &tenant.into(), CLIENTS[client], &[READ, WRITE].concat());
                     let key = key.unwrap_or_else(|error| panic!("a key can be issued: {error}"));
                     ApiKey { caller: fixture.caller.with_api_key(Some(key)), rights: Rights::All }
                 })

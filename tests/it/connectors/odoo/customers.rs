@@ -50,7 +50,7 @@ async fn contacts_are_created_once_and_never_updated() {
     let address = ["name", "street", "street2", "phone"].map(|column| &partners[1][column]);
     assert_eq!(address, ["Ada L", "Weg 1", "Hof", "+49 1"]);
     // Another tenant with the same names in its shop has customers and orders of its own.
-    let other = Connection { tenant_id: "other".to_owned(), ..connection(&odoo, OPTIONS) };
+    let other = Connection { tenant_id: "other".into(), ..connection(&odoo, OPTIONS) };
     let taken = sales::gateway(&other).send(&delivery(MessageType::OrderCreated, "web/0", &orders[0])).await;
     assert_eq!(taken, Ok(Receipt::created(Some("S00006".to_owned()))));
 }

@@ -145,9 +145,11 @@ async fn a_refund_that_an_operator_closed_is_never_sent() {
         database.execute(&format!("UPDATE shops SET url = 'http://{}' WHERE url IS NOT NULL", api.address()));
         // The decision outlives everything that expires.
         let (mut db, never) = (connect(&database), "2999-01-01T00:00:00".parse().expect("a date"));
-        while db.transaction(LOCK_WAIT, |db| retention::purge(db, "acme", never, 100)).expect("the database works") > 0
-        {
-        }
+        while db
+            .transaction(LOCK_WAIT, |db| retention::purge(db, &"acme".into(), never, 100))
+            .expect("the database works")
+            > 0
+        {}
 
         let service = Process::serve(database.url(), &[SECRET, ("ORDERS_RELAY", "off")]);
         for webhook in refunded {
@@ -169,7 +171,8 @@ async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
     for dialect in DIALECTS {
         let (database, _) = upgraded(dialect);
         let mut db = connect(&database);
-        let revoked = shop::find(&mut db, "acme", "woocommerce/hu").expect("the database works").expect("it exists");
+        let revoked =
+            shop::find(&mut db, &"acme".into(), "woocommerce/hu").expect("the database works").expect("it exists");
         save_shop(&mut db, revoked).expect("it gets a new key");
         inbox_on(&database, &[]).process_once().await.expect("the database works");
         let counts =

@@ -165,7 +165,7 @@ impl Scenario<'_> {
             Step::RestoreABackup => {
                 let mut db = Db::open(&support::settings::config(self.database.url(), &[]).database).expect("it opens");
                 let now = db.now().expect("the database has a clock");
-                restored::mark_outcomes_unknown(&mut db, &self.tenant, now).expect("it is marked");
+                restored::mark_outcomes_unknown(&mut db, &self.tenant.as_str().into(), now).expect("it is marked");
             }
             Step::Decide(entry, decision) => {
                 let stuck = self.stuck().await;

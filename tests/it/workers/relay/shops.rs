@@ -360,7 +360,7 @@ on_both_databases! {
         assert!(page_at(&world, "/desk").await.contains("the key needs the permission Read/Write"));
         let mut db = order_service::db::Db::open(&relay_config(world.database(), &[]).database).expect("it takes connections");
         let readings = order_service::workers::collector::read(&mut db).expect("the database works");
-        assert!(readings.iter().any(|reading| reading.labels == [TENANT, "shop:woocommerce/sk", "misconfigured"]));
+        assert!(readings.iter().any(|reading| reading.labels == [TENANT.as_str(), "shop:woocommerce/sk", "misconfigured"]));
         tell(&world, CHANNEL, &["none"]);
         assert_eq!(world.count("operations WHERE status <> 'succeeded'"), 0);
     }
