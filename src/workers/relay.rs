@@ -1,6 +1,6 @@
 //! The relay delivers the messages of all tenants. Any number of relays can share one database.
 //!
-//! Everything it does to a queue goes through [`Relay::tick`]: one transaction that records the
+//! Everything it does to a queue goes through `Relay::tick`: one transaction that records the
 //! attempts that have finished, and leases the messages that may be sent next. A queue holds one
 //! tenant's messages for one destination.
 //!
