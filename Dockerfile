@@ -15,8 +15,8 @@ ARG GIT_COMMIT
 # The caches keep downloaded and compiled dependencies between builds.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/build/target \
-    cargo build --release --locked --bin order-service \
-    && cp target/release/order-service /usr/local/bin/
+    cargo build --profile dist --locked --bin order-service \
+    && cp target/dist/order-service /usr/local/bin/
 
 FROM docker.io/library/debian:bookworm-slim AS runtime
 RUN apt-get update \

@@ -5,7 +5,7 @@
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth bench-stock release chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth bench-stock dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -30,21 +30,21 @@ test: ## run all tests and a short chaos run on both databases (installs Postgre
 	@sh tests/tools/need-bench.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
 
-bench: release ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10)
+bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10)
 	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))
 
-bench-growth: release ## benchmark large tables, the desk, retention and long polls (options: ROWS=100000, ONLY=desk)
+bench-growth: dist ## benchmark large tables, the desk, retention and long polls (options: ROWS=100000, ONLY=desk)
 	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS)) $(if $(ONLY),--only $(ONLY))
 
-bench-stock: release ## benchmark a stock round over 10,000 SKUs
+bench-stock: dist ## benchmark a stock round over 10,000 SKUs
 	python3 -B tests/perf/stock.py
 
-# The release build and the tools of the benchmarks.
-release:
+# The build that is shipped, and the tools of the benchmarks.
+dist:
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
 	@sh tests/tools/need-wrk.sh
-	$(CARGO) build --release --locked --bin order-service
+	$(CARGO) build --profile dist --locked --bin order-service
 
 chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=30, SEED)
 	@sh tests/tools/need-postgres.sh
@@ -85,7 +85,7 @@ test-clients: ## test the example clients in docs/clients (installs Python 3, No
 package: ## build the Debian package, into target/debian (builds cargo-deb once)
 	@sh tests/tools/need-openssl.sh
 	@CARGO="$(CARGO)" sh tests/tools/need-cargo-deb.sh
-	PATH="$${CARGO_TARGET_DIR:-target}/tools/bin:$$PATH" $(CARGO) deb --locked
+	PATH="$${CARGO_TARGET_DIR:-target}/tools/bin:$$PATH" $(CARGO) deb --locked --profile dist
 
 test-server: $(if $(PACKAGE),,package) ## run the deployment guide in a clean Debian container (needs root; option: PACKAGE)
 	@sh tests/tools/need-debian.sh

@@ -1,4 +1,4 @@
-"""The benchmarks' fixtures: the release build, a durable private PostgreSQL, and an ERP that responds
+"""The benchmarks' fixtures: the dist build, a durable private PostgreSQL, and an ERP that responds
 immediately. All of them exit with this process.
 """
 
@@ -19,7 +19,7 @@ from glob import glob
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PROGRAM = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release/order-service"
+PROGRAM = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "dist/order-service"
 # Unlike /tmp this is never a disk in memory, on which a commit would cost nothing.
 DISK = "/var/tmp"
 # Unlike on the server of the tests, what is committed is on the disk. Checkpoints come before a measurement and not during one.

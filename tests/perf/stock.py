@@ -124,7 +124,7 @@ def run_round(service, systems, database):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--skus", type=int, default=10_000)
-    parser.add_argument("--program", type=Path, default=fixtures.PROGRAM, help="default: the release build")
+    parser.add_argument("--program", type=Path, default=fixtures.PROGRAM, help="default: the dist build")
     options = parser.parse_args()
     fixtures.PROGRAM = options.program.resolve()
     systems = Systems(options.skus)
