@@ -1,26 +1,35 @@
 //! Free ports on 127.0.0.1, for servers that cannot report a port chosen by the OS.
 
 use std::net::{Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 
-/// The range lies below the ephemeral ports (32768 and up on Linux), so no outgoing connection
-/// takes a port between the check and its use.
-const FIRST: u16 = 12_000;
-/// The size of the range.
-const COUNT: u16 = 20_000;
+/// Below the ephemeral ports (32768 and up on Linux), so no outgoing connection takes a port
+/// between the check and its use.
+const PORTS: Range<u16> = 12_000..32_000;
+/// How many ports a process reserves at a time.
+const BLOCK: u16 = 100;
 
-/// A port that nothing listens on. Each call returns another one, and concurrent test runs start at
-/// different offsets.
+/// A port that nothing listens on. No other call returns it, in this test process or a concurrent
+/// one, so a server can be killed and restarted on it.
 pub fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let begin = std::process::id().wrapping_mul(97);
-    for _ in 0..COUNT {
-        let step = u32::from(NEXT.fetch_add(1, Ordering::Relaxed));
-        let offset = begin.wrapping_add(step) % u32::from(COUNT);
-        let port = FIRST + u16::try_from(offset).expect("the offset is below COUNT");
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
+    static RESERVED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        if let Some(port) = reserved.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()) {
             return port;
         }
+        *reserved = reserve_block();
     }
-    panic!("no port of 127.0.0.1 between {FIRST} and {} is free", FIRST + COUNT);
+}
+
+/// A block belongs to the process that listens on its first port, until that process ends.
+fn reserve_block() -> Range<u16> {
+    for first in PORTS.step_by(BLOCK.into()) {
+        if let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, first)) {
+            std::mem::forget(listener);
+            return first + 1..first + BLOCK;
+        }
+    }
+    panic!("no port of 127.0.0.1 in {PORTS:?} is free");
 }
