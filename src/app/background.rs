@@ -11,7 +11,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
 
+use crate::commands::Service;
+use crate::config::Config;
+use crate::db::Pools;
+use crate::workers::erp_sync::ErpPoller;
+use crate::workers::inbox::Inbox;
+use crate::workers::notify::Notifier;
 use crate::workers::relay::Relay;
+use crate::workers::stock_sync::StockSyncer;
 
 /// The minimum time that shutdown allows for recording aborted attempts. An unrecorded attempt has
 /// to wait for its lease to expire, and a mail then needs an operator.
@@ -19,6 +26,17 @@ const MIN_RECORD_WAIT: Duration = Duration::from_secs(1);
 
 /// A named task that runs forever and can be aborted at any point, such as the cleaner.
 pub(super) type Task = (&'static str, LocalBoxFuture<'static, ()>);
+
+/// The workers that run wherever a relay does.
+pub(super) fn workers(config: &Config, pools: &Pools) -> Vec<Task> {
+    let service = Service::for_workers(config, pools);
+    vec![
+        ("the inbox", Box::pin(Inbox::new(config, pools, Arc::clone(&service)).run())),
+        ("ERP sync", Box::pin(ErpPoller::new(config, pools, Arc::clone(&service)).run())),
+        ("stock sync", Box::pin(StockSyncer::new(config, pools, service).run())),
+        ("the notifier", Box::pin(Notifier::new(config, pools).run())),
+    ]
+}
 
 /// Runs the tasks until `until` completes. Attempts in flight then have `drain` to finish. Slower
 /// ones are aborted with an unknown outcome, which the next relay looks up. Recording attempts may

@@ -24,12 +24,8 @@ use crate::store::api_key::{self, KeyError, SCOPES, last_use};
 use crate::store::connection::{Connection, Destination, NO_ERP};
 use crate::telemetry::metrics::{Metrics, PoolConnections};
 use crate::workers::collector;
-use crate::workers::erp_sync::ErpPoller;
-use crate::workers::inbox::Inbox;
-use crate::workers::notify::Notifier;
 use crate::workers::relay::{self, Relay, ToShop};
 use crate::workers::retention::Cleaner;
-use crate::workers::stock_sync::StockSyncer;
 use crate::{desk, outbox};
 
 mod background;
@@ -185,10 +181,7 @@ impl App {
             tasks.push(("the collector", Box::pin(collector::run(pools.for_background().reads, metrics()))));
         }
         if self.relay.is_some() {
-            tasks.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
-            tasks.push(("ERP sync", Box::pin(ErpPoller::new(config, pools).run())));
-            tasks.push(("stock sync", Box::pin(StockSyncer::new(config, pools).run())));
-            tasks.push(("the notifier", Box::pin(Notifier::new(config, pools).run())));
+            tasks.extend(background::workers(config, pools));
         }
         tasks
     }

@@ -11,23 +11,18 @@ use futures_util::FutureExt;
 use futures_util::future::join;
 use tokio::sync::oneshot;
 
-use super::{StartError, Task, background, metrics_of, serve_metrics};
+use super::{StartError, background, metrics_of, serve_metrics};
 use crate::api::Readiness;
 use crate::config::Config;
 use crate::db::Pools;
 use crate::store::shop::Missed;
-use crate::workers::erp_sync::ErpPoller;
-use crate::workers::inbox::Inbox;
-use crate::workers::notify::Notifier;
 use crate::workers::relay::Relay;
-use crate::workers::stock_sync::StockSyncer;
 
 /// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
 /// lock.
 #[allow(missing_debug_implementations, reason = "servers of actix have no Debug")]
 pub struct StandaloneRelay {
     relay: Arc<Relay>,
-    inbox: Inbox,
     metrics_server: Option<Server>,
     metrics_address: Option<SocketAddr>,
     config: Config,
@@ -42,12 +37,11 @@ impl StandaloneRelay {
     pub fn build(config: Config) -> Result<StandaloneRelay, StartError> {
         let pools = Pools::single(&config.database, config.pool_timeout)?;
         let metrics = web::Data::new(metrics_of(&pools));
-        let inbox = Inbox::new(&config, &pools);
         let relay = Arc::new(Relay::new(&config, pools.background.clone(), metrics.clone().into_inner()));
         let readiness = Arc::new(Readiness::new(&config, &pools));
         let (metrics_server, metrics_address) =
             config.metrics_bind.map(|bind| serve_metrics(bind, metrics, readiness)).transpose()?.unzip();
-        Ok(StandaloneRelay { relay, inbox, metrics_server, metrics_address, config, pools })
+        Ok(StandaloneRelay { relay, metrics_server, metrics_address, config, pools })
     }
 
     /// The bound address of the metrics endpoint, if enabled.
@@ -59,12 +53,7 @@ impl StandaloneRelay {
     /// Runs until SIGTERM or SIGINT, then drains the attempts in flight.
     pub async fn run(self) -> io::Result<()> {
         let drain = self.config.drain;
-        let tasks: Vec<Task> = vec![
-            ("the inbox", Box::pin(self.inbox.run())),
-            ("ERP sync", Box::pin(ErpPoller::new(&self.config, &self.pools).run())),
-            ("stock sync", Box::pin(StockSyncer::new(&self.config, &self.pools).run())),
-            ("the notifier", Box::pin(Notifier::new(&self.config, &self.pools).run())),
-        ];
+        let tasks = background::workers(&self.config, &self.pools);
         // Another relay must repeat the shop polls that shutdown interrupts. They are rescheduled
         // before the drain as well as after it, because Docker may kill the process in between.
         let reschedule_polls = async || Missed::default().write_all(&self.pools.writes).await;

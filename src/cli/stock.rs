@@ -3,6 +3,7 @@
 use std::io::{Write, stdout};
 
 use clap::{Args, Subcommand};
+use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::{self, Db, Pools};
 use order_service::id::TenantId;
@@ -96,7 +97,8 @@ fn find_shop(db: &mut Db, SyncName { tenant, channel }: &SyncName) -> Result<Opt
 }
 
 fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<Plan, CliError> {
-    let syncer = StockSyncer::new(config, &Pools::single(&config.database, config.pool_timeout)?);
+    let pools = Pools::single(&config.database, config.pool_timeout)?;
+    let syncer = StockSyncer::new(config, &pools, Service::for_workers(config, &pools));
     let of_shop = |count: usize| hint(format!("Read {count} products from the shop"));
     let of_erp = |count: usize| hint(format!("Read {count} products from the ERP"));
     let plan = actix_web::rt::System::new().block_on(syncer.preview(shop, buffer, &of_shop, &of_erp));

@@ -73,6 +73,13 @@ impl Service {
         }
     }
 
+    /// The service that the workers of a process share. Its connections and caps are apart from
+    /// those of the requests, so that a backlog and a burst of requests cannot starve each other.
+    #[must_use]
+    pub fn for_workers(config: &Config, pools: &Pools) -> Arc<Service> {
+        Arc::new(Service::new(config, &pools.for_background()))
+    }
+
     /// Executes command `C` under `key`, or replays the response of its first execution.
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 //! issue. So a repeated poll has no effect, and a failed one resumes at the same page.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chrono::Timelike;
@@ -61,7 +61,7 @@ const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope
 /// Polls the ERPs of all tenants.
 pub struct ErpPoller {
     pools: Pools,
-    service: Service,
+    service: Arc<Service>,
     gateways: Gateways,
     /// By tenant. Under a rate limit, a long list would never end if each poll started over.
     unfinished: Mutex<HashMap<TenantId, Progress>>,
@@ -100,10 +100,9 @@ impl ErpPoller {
 
     /// A poller on this database.
     #[must_use]
-    pub fn new(config: &Config, pools: &Pools) -> ErpPoller {
-        let pools = &pools.for_background();
+    pub fn new(config: &Config, pools: &Pools, service: Arc<Service>) -> ErpPoller {
         let gateways = Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private);
-        ErpPoller { pools: pools.clone(), service: Service::new(config, pools), gateways, unfinished: Mutex::default() }
+        ErpPoller { pools: pools.for_background(), service, gateways, unfinished: Mutex::default() }
     }
 
     /// Polls until the future is dropped. A slow ERP holds up no other.

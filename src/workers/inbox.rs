@@ -9,6 +9,7 @@
 //! There is no lease. If a process dies, or two work on one event, the commands are submitted again
 //! with the same keys and have one effect. Only one process can mark the event as processed.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ const SCOPES: &[&str] = &["orders:write", "payments:write"];
 /// Processes the events of all shops, and polls the shops that have an API.
 pub struct Inbox {
     pools: Pools,
-    service: Service,
+    service: Arc<Service>,
     apis: ShopApis,
     /// How long events and snapshots are kept.
     response_ttl: Duration,
@@ -55,11 +56,10 @@ pub struct Inbox {
 impl Inbox {
     /// An inbox on this database.
     #[must_use]
-    pub fn new(config: &Config, pools: &Pools) -> Inbox {
-        let pools = pools.for_background();
+    pub fn new(config: &Config, pools: &Pools, service: Arc<Service>) -> Inbox {
         Inbox {
-            service: Service::new(config, &pools),
-            pools,
+            pools: pools.for_background(),
+            service,
             apis: ShopApis::new(config),
             response_ttl: config.response_ttl,
             key_retention: config.key_retention,

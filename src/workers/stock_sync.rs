@@ -8,6 +8,7 @@
 //! nothing is resent: after a lost response the next round waits for the settle window, and reads
 //! everything again.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connector::Failure;
@@ -15,6 +16,7 @@ use connector::shop::ShopError;
 use connector::stock::{Figure, Figures, Progress};
 use sha2::{Digest, Sha256};
 
+use crate::commands::Service;
 use crate::config::Config;
 use crate::connectors::mapping::Source;
 use crate::connectors::{self, Gateways};
@@ -87,10 +89,10 @@ pub struct StockSyncer {
 impl StockSyncer {
     /// A syncer on this database.
     #[must_use]
-    pub fn new(config: &Config, pools: &Pools) -> StockSyncer {
+    pub fn new(config: &Config, pools: &Pools, service: Arc<Service>) -> StockSyncer {
         StockSyncer {
             pools: pools.for_background(),
-            inbox: Inbox::new(config, pools),
+            inbox: Inbox::new(config, pools, service),
             apis: ShopApis::new(config),
             gateways: Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private),
             interval: config.stock_interval,

@@ -1,6 +1,7 @@
 //! Polling an ERP, against a fake that replays the responses of a real Odoo 19.
 //! `tests/e2e/tryton/poll.rs` polls a real Tryton.
 
+use order_service::commands::Service;
 use order_service::db::{Db, Pools, Timestamp};
 use order_service::store::connection::{Connection, Destination};
 use order_service::workers::erp_sync::ErpPoller;
@@ -193,7 +194,8 @@ on_both_databases! {
             odoo.with(|odoo| odoo.changed.push(sale(id, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])])));
         }
         let config = relay_config(world.database(), &[]);
-        let poller = ErpPoller::new(&config, &Pools::single(&config.database, config.erp_timeout).expect("it opens"));
+        let pools = Pools::single(&config.database, config.erp_timeout).expect("it opens");
+        let poller = ErpPoller::new(&config, &pools, Service::for_workers(&config, &pools));
         for expected in [(10, 1), (11, 0)] {
             odoo.with(|odoo| odoo.pages_left = Some(1));
             world.database().execute("UPDATE connections SET next_poll_at = NULL");

@@ -8,6 +8,7 @@ mod rounds;
 use std::process::Output;
 use std::time::Duration;
 
+use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::Pools;
 use order_service::store::connection::Destination;
@@ -82,7 +83,8 @@ impl<'a> Fixture<'a> {
 fn syncer(world: &World) -> StockSyncer {
     let settings = [&FAST[..], &[SECRET, KEY, relay::SECRET, ("ORDERS_STOCK_INTERVAL", "1s")]].concat();
     let config: Config = config(world.database().url(), &settings);
-    StockSyncer::new(&config, &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"))
+    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
+    StockSyncer::new(&config, &pools, Service::for_workers(&config, &pools))
 }
 
 fn make_due(world: &World) {

@@ -123,7 +123,10 @@ impl ManualRelay {
 pub async fn poll_erps(world: &World, config: &Config) {
     world.database().execute("UPDATE connections SET next_poll_at = NULL");
     let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
-    ErpPoller::new(config, &pools).run_once().await.expect("the database of the test works");
+    ErpPoller::new(config, &pools, Service::for_workers(config, &pools))
+        .run_once()
+        .await
+        .expect("the database of the test works");
 }
 
 /// Makes all waiting messages due, and ends the pause of every open circuit breaker.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
+use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::Pools;
 use order_service::workers::inbox::Inbox;
@@ -142,7 +143,7 @@ pub fn inbox_on(database: &Database, settings: &[(&str, &str)]) -> Inbox {
     let all: Vec<(&str, &str)> = FAST.iter().chain(&retention).chain(settings).copied().collect();
     let config: Config = config(database.url(), &all);
     let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
-    Inbox::new(&config, &pools)
+    Inbox::new(&config, &pools, Service::for_workers(&config, &pools))
 }
 
 /// Processes every due event. Asserts that only failed events, and those behind them, remain.
