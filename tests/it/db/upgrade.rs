@@ -18,6 +18,8 @@ use support::transaction::OpenTransaction;
 use support::wait::until;
 use support::world::{World, on_both_databases, on_postgres};
 
+pub mod v0_2;
+
 const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 
 /// Loads the saved database of version 0.1 and migrates it. Also returns the recording of the
@@ -27,13 +29,17 @@ pub fn upgraded(dialect: Dialect) -> (Database, Value) {
         Dialect::Sqlite => (include_str!("upgrade/sqlite.sql"), include_str!("upgrade/sqlite.json")),
         Dialect::Postgres => (include_str!("upgrade/postgres.sql"), include_str!("upgrade/postgres.json")),
     };
+    load_and_migrate(dialect, dump, recording)
+}
+
+fn load_and_migrate(dialect: Dialect, dump: &str, recording: &str) -> (Database, Value) {
     let database = Database::empty(dialect);
     database.execute(dump);
     database.execute(
         "UPDATE operations SET replay_until = '2999-01-01 00:00:00', remember_until = '2999-01-01 00:00:00' \
          WHERE completed_at IS NOT NULL",
     );
-    migrate(&config(database.url(), &[]).database).expect("the migrations apply to a 0.1 database");
+    migrate(&config(database.url(), &[]).database).expect("the migrations apply to a saved database");
     (database, serde_json::from_str(recording).expect("the recording is JSON"))
 }
 
@@ -64,32 +70,37 @@ fn a_sqlite_file_is_not_upgraded_while_the_old_version_serves_it() {
 async fn stored_responses_replay_byte_for_byte() {
     for dialect in DIALECTS {
         let (database, recording) = upgraded(dialect);
-        let process = Process::serve(database.url(), &[]);
-        let effects = || ["operations", "orders", "outbox"].map(|table| database.count(table));
-        let before = effects();
-        for recorded in recording["requests"].as_array().expect("a list") {
-            let api_key = text(&recording["apiKeys"][text(&recorded["tenant"])]);
-            let method: Method = text(&recorded["method"]).parse().expect("an HTTP method");
-            let mut request = Caller::new(process.address(), Some(api_key.to_owned()))
-                .request(method, text(&recorded["path"]))
-                .header("Content-Type", "application/json")
-                .header("Idempotency-Key", text(&recorded["idempotencyKey"]))
-                .body(text(&recorded["body"]).to_owned());
-            for (name, value) in recorded["headers"].as_object().expect("an object") {
-                request = request.header(name, text(value));
-            }
-            let replay = send(request).await;
-            let response = json!({
-                "status": replay.status.as_u16(),
-                "contentType": replay.header("content-type"),
-                "location": replay.header("location"),
-                "body": replay.text(),
-            });
-            assert_eq!(response, recorded["response"], "{dialect:?}");
-            assert_eq!(replay.header("idempotent-replayed"), Some("true"), "{recorded}");
-        }
-        assert_eq!(effects(), before);
+        assert_replays(&database, &recording).await;
     }
+}
+
+/// Sends every recorded command again, and expects its recorded response and no effect.
+async fn assert_replays(database: &Database, recording: &Value) {
+    let process = Process::serve(database.url(), &[]);
+    let effects = || ["operations", "orders", "outbox"].map(|table| database.count(table));
+    let before = effects();
+    for recorded in recording["requests"].as_array().expect("a list") {
+        let api_key = text(&recording["apiKeys"][text(&recorded["tenant"])]);
+        let method: Method = text(&recorded["method"]).parse().expect("an HTTP method");
+        let mut request = Caller::new(process.address(), Some(api_key.to_owned()))
+            .request(method, text(&recorded["path"]))
+            .header("Content-Type", "application/json")
+            .header("Idempotency-Key", text(&recorded["idempotencyKey"]))
+            .body(text(&recorded["body"]).to_owned());
+        for (name, value) in recorded["headers"].as_object().expect("an object") {
+            request = request.header(name, text(value));
+        }
+        let replay = send(request).await;
+        let response = json!({
+            "status": replay.status.as_u16(),
+            "contentType": replay.header("content-type"),
+            "location": replay.header("location"),
+            "body": replay.text(),
+        });
+        assert_eq!(response, recorded["response"], "{:?}", database.dialect());
+        assert_eq!(replay.header("idempotent-replayed"), Some("true"), "{recorded}");
+    }
+    assert_eq!(effects(), before);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! The inbox on the databases that version 0.1 wrote. `db/upgrade/README.md` lists their orders.
+//! The inbox on the databases of versions 0.1 and 0.2.0. `db/upgrade` lists their orders.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use order_service::workers::inbox::save_shop;
 use serde_json::{Value, json};
 
 use super::poll::{Api, KEY};
-use crate::db::upgrade::upgraded;
+use crate::db::upgrade::{upgraded, v0_2};
 use crate::workers::retention::connect;
 use support::database::{Database, Dialect};
 use support::http::{Caller, send};
@@ -178,5 +178,34 @@ async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
         let counts =
             ["orders", "issues"].map(|table| database.count(&format!("{table} WHERE external_order_id = '301'")));
         assert_eq!(counts, [1, 0], "{dialect:?}");
+    }
+}
+
+#[tokio::test]
+async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
+    for dialect in DIALECTS {
+        let (database, recording) = v0_2::upgraded(dialect);
+        let api = Scripted::<Api>::start();
+        database.execute(&format!("UPDATE shops SET url = 'http://{}'", api.address()));
+        let service = Process::serve(database.url(), &[SECRET]);
+        let inbox = inbox_on(&database, &[KEY]);
+        let issues = || database.rows("SELECT external_order_id, code, state FROM issues ORDER BY 1, 2, 3");
+        let effects_before = effects(&database);
+        let issues_before = issues();
+
+        let webhooks = recording["webhooks"].as_array().expect("a list");
+        for webhook in webhooks {
+            let order = &webhook["order"];
+            let latest = webhooks.iter().rfind(|other| other["order"]["id"] == order["id"]).expect("at least this one");
+            api.with(|api| {
+                api.orders = vec![latest["order"].clone()];
+                api.refunds.clone_from(latest["refunds"].as_array().expect("a list"));
+            });
+            resend(&service, &(text(&recording["webhookPath"]), "order.updated", order.clone())).await;
+            inbox.process_once().await.expect("the database works");
+        }
+        assert_eq!(database.count("inbox_events WHERE due_at IS NOT NULL"), 0);
+        assert_eq!(effects(&database), effects_before, "{dialect:?}");
+        assert_eq!(issues(), issues_before, "{dialect:?}");
     }
 }
