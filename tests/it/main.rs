@@ -14,3 +14,7 @@ mod readme;
 mod smoke;
 mod tidy;
 mod workers;
+
+/// The service runs in this process, so it gets the allocator that it has in production.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -162,8 +162,9 @@ on_both_databases! {
         let rows_of_ours = || {
             let mut tables = world.database().everything();
             for rows in tables.values_mut() {
-                rows.retain(|row| row.contains(r#""tenant_id":"acme""#));
+                rows.retain(|row| row.contains("acme"));
             }
+            assert_eq!(tables["tenants"].len(), 1);
             tables
         };
         for (spec, recipe) in commands() {

@@ -11,6 +11,9 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 
 use diesel::connection::SimpleConnection;
 use diesel::deserialize::{self, FromSql, QueryableByName};
+use diesel::dsl::sql;
+use diesel::expression::SqlLiteral;
+use diesel::query_dsl::LoadQuery;
 use diesel::row::{Field, NamedRow, Row};
 use diesel::sql_types::{BigInt, Binary, Double, Text};
 use diesel::sqlite::{Sqlite, SqliteType};
@@ -144,18 +147,11 @@ impl Database {
     /// Every row of every table, to assert that a request changed nothing. Omits `last_used_on` of
     /// API keys, which the service updates in the background.
     pub fn everything(&self) -> BTreeMap<String, Vec<String>> {
-        let tables = match self.dialect() {
-            Dialect::Sqlite => "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%'",
-            Dialect::Postgres => "SELECT tablename AS name FROM pg_tables WHERE schemaname = 'public'",
-        };
-        let names = self.rows(tables).into_iter().map(|row| row["name"].as_str().expect("a name is text").to_owned());
-        let contents = |table: &String| {
-            let mut rows: Vec<String> =
-                self.rows(&format!("SELECT * FROM {table}")).into_iter().map(without_last_use).collect();
-            rows.sort_unstable();
-            rows
-        };
-        names.map(|table| (table.clone(), contents(&table))).collect()
+        // The database formats the rows, which is many times faster than a debug build.
+        match self.dialect() {
+            Dialect::Sqlite => dump(&mut open_sqlite(&self.url), SQLITE_TABLES),
+            Dialect::Postgres => self.on_postgres(|connection| dump(connection, POSTGRES_TABLES)),
+        }
     }
 
     /// Runs statements directly, to prepare or break something.
@@ -186,9 +182,30 @@ impl Drop for Database {
     }
 }
 
-fn without_last_use(mut row: Value) -> String {
-    row.as_object_mut().expect("a row is an object").remove("last_used_on");
-    row.to_string()
+/// Each table, with the expression that formats one of its rows.
+const SQLITE_TABLES: &str = "\
+    SELECT tables.name, group_concat(format('quote(\"%w\")', columns.name), ' || '', '' || ') \
+    FROM sqlite_master AS tables, pragma_table_info(tables.name) AS columns \
+    WHERE tables.type = 'table' AND tables.name NOT LIKE 'sqlite_%' AND columns.name <> 'last_used_on' \
+    GROUP BY tables.name";
+const POSTGRES_TABLES: &str = "\
+    SELECT tablename::text, format('(to_jsonb(%I.*) - ''last_used_on'')::text', tablename) \
+    FROM pg_tables WHERE schemaname = 'public'";
+
+fn dump<C>(connection: &mut C, tables: &str) -> BTreeMap<String, Vec<String>>
+where
+    SqlLiteral<(Text, Text)>: LoadQuery<'static, C, (String, String)>,
+    SqlLiteral<Text>: LoadQuery<'static, C, String>,
+{
+    let tables: Vec<(String, String)> =
+        sql::<(Text, Text)>(tables).load(connection).expect("the catalogue is readable");
+    let mut contents = BTreeMap::new();
+    for (table, row) in tables {
+        let rows = sql::<Text>(&format!("SELECT {row} FROM {table} ORDER BY 1")).load(connection);
+        let rows = rows.unwrap_or_else(|error| panic!("{table}: {error}"));
+        contents.insert(table, rows);
+    }
+    contents
 }
 
 /// The rows of a query on any SQLite file, as JSON objects.

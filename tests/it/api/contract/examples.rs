@@ -1,15 +1,20 @@
 //! Every example in the spec, and the payloads of real shops, match their schemas.
 
+use std::collections::HashMap;
+
+use jsonschema::Validator;
 use serde_json::{Value, json};
 
-use super::{closed, examples_of, faults, made, operations, resolved, stored};
+use super::{closed, examples_of, faults, faults_by, made, operations, resolved, stored, validator};
 
 /// Checks the example or examples of a media type, a parameter or a header; returns how many there
-/// were.
-fn check(document: &Value, place: &str, described: &Value) -> usize {
+/// were. Most share a few schemas, which are slow to compile, so `compiled` keeps them.
+fn check(document: &Value, compiled: &mut HashMap<String, Validator>, place: &str, described: &Value) -> usize {
     let examples = examples_of(document, described);
     for example in &examples {
-        let faults = faults(document, &described["schema"], example);
+        let schema = &described["schema"];
+        let validator = compiled.entry(schema.to_string()).or_insert_with(|| validator(document, schema));
+        let faults = faults_by(validator, example);
         assert!(faults.is_empty(), "{place}: {faults:#?}\n{example:#}");
     }
     examples.len()
@@ -18,26 +23,27 @@ fn check(document: &Value, place: &str, described: &Value) -> usize {
 #[test]
 fn every_example_is_valid() {
     let document = closed(&made());
+    let mut compiled = HashMap::new();
     let mut checked = 0;
     for (method, path, operation) in operations(&document) {
         for parameter in operation["parameters"].as_array().into_iter().flatten() {
-            checked += check(&document, &format!("{method} {path}"), resolved(&document, parameter));
+            checked += check(&document, &mut compiled, &format!("{method} {path}"), resolved(&document, parameter));
         }
         let body = operation["requestBody"]["content"].as_object();
         for media_type in body.into_iter().flat_map(|content| content.values()) {
-            let found = check(&document, &format!("{method} {path}"), media_type);
+            let found = check(&document, &mut compiled, &format!("{method} {path}"), media_type);
             assert!(found > 0, "{method} {path}: no example of the body");
             checked += found;
         }
         for (status, response) in operation["responses"].as_object().expect("an operation has answers") {
             let (place, response) = (format!("{method} {path} {status}"), resolved(&document, response));
             for media_type in response["content"].as_object().into_iter().flat_map(|content| content.values()) {
-                let found = check(&document, &place, media_type);
+                let found = check(&document, &mut compiled, &place, media_type);
                 assert!(found > 0, "{place}: no example");
                 checked += found;
             }
             for header in response["headers"].as_object().into_iter().flat_map(|headers| headers.values()) {
-                checked += check(&document, &place, resolved(&document, header));
+                checked += check(&document, &mut compiled, &place, resolved(&document, header));
             }
         }
     }
