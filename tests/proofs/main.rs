@@ -1,5 +1,4 @@
-//! Evidence for the guarantees beyond example-based tests: exhaustive model checking of the two
-//! protocols, and a linearizability check of the real service. See `docs/testing.md`.
+//! Evidence for the guarantees beyond example-based tests: a linearizability check of the real
+//! service. The package in `models` checks the two protocols exhaustively. See `docs/testing.md`.
 
 mod history;
-mod models;
