@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs tests with a progress count, and ends with a list of the failures. A failing test binary does not stop the others.
 #
-# Without arguments: all tests, and then the short mix of chaos tests. Arguments are passed on to `cargo test`, such as
+# Without arguments: all tests, with the documentation tests and the short mix of chaos tests beside them. Tests whose
+# names end in `_in_matrix` are skipped unless MATRIX=1. Arguments are passed on to `cargo test`, such as
 # `--test e2e -- desk::` or a name filter.
 
 set -eu
@@ -19,10 +20,28 @@ case " $* " in
     threads=$(($(getconf _NPROCESSORS_ONLN) * 3))
     # Each test holds several of the shared PostgreSQL server's 300 connections.
     export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$((threads < 12 ? threads : 12))}"
+    # Each test creates and removes a database, which is cheaper in memory. Containers often have too little of it there.
+    free_kib=$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { print $4 }')
+    if [ "${free_kib:-0}" -gt 4000000 ]; then
+        export TMPDIR="${TMPDIR:-/dev/shm}"
+    fi
     ;;
 esac
 
 $cargo test --locked --no-run "$@"
+
+# The chaos tests mostly wait, and rustdoc uses one core.
+run_beside() { :; }
+if [ $# = 0 ]; then
+    $cargo test --locked --no-run --test chaos
+    run_beside() {
+        $cargo test --locked --no-fail-fast --doc || echo "the documentation tests" >>"$home/failed"
+        $cargo test --locked --quiet --test chaos -- --short || echo "the chaos tests" >>"$home/failed"
+    }
+    set -- --tests
+    [ "${MATRIX:-}" = 1 ] || set -- "$@" -- --skip _in_matrix
+fi
+
 case " $* " in
 *" -- "*) dashes= ;;
 *) dashes=-- ;;
@@ -30,7 +49,9 @@ esac
 total=$($cargo test --locked --quiet "$@" ${dashes:+"$dashes"} --list 2>/dev/null | grep -c ': test$' || true)
 
 number=0
-{ $cargo test --locked --no-fail-fast "$@" 2>&1 || echo "the tests" >>"$home/failed"; } | tee "$home/log" |
+# The pipe after `run_beside` carries nothing. Unlike `&`, it lets Ctrl-C stop both sides.
+run_beside >"$home/beside" 2>&1 |
+    { $cargo test --locked --no-fail-fast "$@" 2>&1 || echo "the tests" >>"$home/failed"; } | tee "$home/log" |
     while IFS= read -r line; do
         case $line in
         "test "*" ... ok" | "test "*" ... FAILED" | "test "*" ... ignored"*)
@@ -40,10 +61,7 @@ number=0
         esac
         printf '%s\n' "$line"
     done
-
-if [ $# = 0 ]; then
-    $cargo test --locked --quiet --test chaos -- --short || echo "the chaos tests" >>"$home/failed"
-fi
+tee -a "$home/log" <"$home/beside"
 
 awk '
     $1 == "Running" { program = $2 == "unittests" ? $3 : $2 }
@@ -51,7 +69,7 @@ awk '
     $1 == "Running" && $3 == "src/lib.rs" { program = $4; sub(/.*\//, "", program); sub(/-.*/, "", program) }
     /^test .* \.\.\. FAILED$/ { names = names "\n  " program ": " $2 }
     /^test .*::sqlite \.\.\. ok$/ { sqlite++ }
-    /^test .*::postgres \.\.\. ok$/ { postgres++ }
+    /^test .*::postgres(_in_matrix)? \.\.\. ok$/ { postgres++ }
     /^test result:/ {
         for (i = 2; i <= NF; i++) {
             if ($i ~ /^passed/) passed += $(i - 1)
