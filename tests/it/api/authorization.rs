@@ -52,8 +52,10 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(2));
     }
 
-    async fn a_revoked_key_does_not_consume_its_clients_limits(world: World) {
-        world.restart(&[("ORDERS_RATE_LIMIT", "5")]).await;
+    async fn a_revoked_key_does_not_consume_its_clients_limits(
+        world: World,
+        settings = &[("ORDERS_RATE_LIMIT", "5")],
+    ) {
         let (stolen, new) = (world.shop(), world.shop());
         stolen.post("/v1/orders", "one", &smallest()).await.expect(201);
         revoke(world.database(), &stolen);

@@ -144,8 +144,10 @@ on_both_databases! {
         assert_eq!(exchange(&world, &command("largest").with_body(&body)).status, Some(201));
     }
 
-    async fn a_stalled_body_times_out(world: World) {
-        world.restart(&[("ORDERS_BODY_TIMEOUT", "200ms")]).await;
+    async fn a_stalled_body_times_out(
+        world: World,
+        settings = &[("ORDERS_BODY_TIMEOUT", "200ms")],
+    ) {
         let shop = world.shop();
         let command = |key: &str| Head::command(&shop, "/v1/orders").line(format!("Idempotency-Key: {key}"));
         let half = [command("half").line("Content-Length: 100").bytes(), b"{\"customerId\":".to_vec()].concat();

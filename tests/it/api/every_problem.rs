@@ -38,8 +38,7 @@ const NARROW: &[(&str, &str)] = &[
 const CROWD: usize = 30;
 
 on_both_databases! {
-    async fn every_documented_error_can_be_provoked(world: World) {
-        world.restart(NARROW).await;
+    async fn every_documented_error_can_be_provoked(world: World, settings = NARROW) {
         let document = world.anonymous().get("/openapi.json").await.expect(200).json();
         let mut walk = Walk { client: client(&world), ledger: Ledger::of(&document), world };
         let mut all = Vec::new();

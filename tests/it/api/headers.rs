@@ -125,8 +125,10 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn cors_rejects_an_unlisted_origin(world: World) {
-        world.restart(&[("ORDERS_CORS_ORIGINS", "https://shop.example")]).await;
+    async fn cors_rejects_an_unlisted_origin(
+        world: World,
+        settings = &[("ORDERS_CORS_ORIGINS", "https://shop.example")],
+    ) {
         let preflight = |origin: &str| {
             let request = world.anonymous().request(Method::OPTIONS, "/v1/orders").header("Origin", origin);
             send(request.header("Access-Control-Request-Method", "POST"))
@@ -169,8 +171,10 @@ on_both_databases! {
         }
     }
 
-    async fn an_idle_connection_is_reused_and_closed_after_the_keep_alive(world: World) {
-        world.restart(&[("ORDERS_KEEP_ALIVE", "3s")]).await;
+    async fn an_idle_connection_is_reused_and_closed_after_the_keep_alive(
+        world: World,
+        settings = &[("ORDERS_KEEP_ALIVE", "3s")],
+    ) {
         let mut connection = world.raw();
         for _ in 0..2 {
             connection.send(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n");

@@ -151,8 +151,10 @@ on_postgres! {
 }
 
 on_both_databases! {
-    async fn client_disconnects_leak_no_database_connection(world: World) {
-        world.restart(&[("ORDERS_POOL_SIZE", "1")]).await;
+    async fn client_disconnects_leak_no_database_connection(
+        world: World,
+        settings = &[("ORDERS_POOL_SIZE", "1")],
+    ) {
         let shop = world.shop();
         for number in 0..200 {
             let head = Head::command(&shop, "/v1/orders").line(format!("Idempotency-Key: key-{}", number % 20));

@@ -108,8 +108,10 @@ on_both_databases! {
         assert!(lines.iter().any(|line| line["message"] == "stopped"), "{log}");
     }
 
-    async fn commands_are_counted_by_outcome(world: World) {
-        world.restart(&[("ORDERS_METRICS_BIND", "127.0.0.1:0")]).await;
+    async fn commands_are_counted_by_outcome(
+        world: World,
+        settings = &[("ORDERS_METRICS_BIND", "127.0.0.1:0")],
+    ) {
         let shop = world.shop();
         let (order, invalid) = (private_order(), json!({}));
         for (key, body, status) in

@@ -145,8 +145,10 @@ on_both_databases! {
         assert_eq!((is(&mended["tries"]), is(&mended["well"])), (true, true), "{mended}");
     }
 
-    async fn replay_age_is_measured(world: World) {
-        world.restart(&[("ORDERS_METRICS_BIND", "127.0.0.1:0"), ("ORDERS_REPLAY_WINDOW", "10d")]).await;
+    async fn replay_age_is_measured(
+        world: World,
+        settings = &[("ORDERS_METRICS_BIND", "127.0.0.1:0"), ("ORDERS_REPLAY_WINDOW", "10d")],
+    ) {
         let rejected = async || world.shop().post("/v1/orders", "one", &json!({})).await.expect(400);
         rejected().await;
         retention::age(world.database(), 8 * DAY);

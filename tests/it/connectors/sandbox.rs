@@ -25,8 +25,10 @@ async fn end_of(shop: &Caller, fault: Option<&str>) -> (Value, Value) {
 }
 
 on_both_databases! {
-    async fn each_injected_fault_is_observable(world: World) {
-        world.restart(&[("ORDERS_RELAY", "on"), ("ORDERS_RELAY_INTERVAL", "10ms"), ("ORDERS_RETRY_BASE", "1ms")]).await;
+    async fn each_injected_fault_is_observable(
+        world: World,
+        settings = &[("ORDERS_RELAY", "on"), ("ORDERS_RELAY_INTERVAL", "10ms"), ("ORDERS_RETRY_BASE", "1ms")],
+    ) {
         let shop = world.shop();
         connect_sandbox(&world, TENANT);
         for (fault, status, seen) in [

@@ -104,8 +104,10 @@ on_both_databases! {
         assert_eq!(raw.response().status, Some(400));
     }
 
-    async fn pages_and_sign_ins_are_rate_limited(world: World) {
-        world.restart(&[("ORDERS_RATE_LIMIT", "3")]).await;
+    async fn pages_and_sign_ins_are_rate_limited(
+        world: World,
+        settings = &[("ORDERS_RATE_LIMIT", "3")],
+    ) {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let asked = join_all((0..30).map(|_| desk_request(&browser, Method::GET, "/desk/orders", &cookie, &[]))).await;
         let rejected: Vec<&Response> = asked.iter().filter(|answer| answer.status == 429).collect();

@@ -55,8 +55,10 @@ fn is_unavailable(answer: &Response) {
 }
 
 on_postgres! {
-    async fn every_retry_gets_409_while_the_key_is_held(world: World) {
-        world.restart(&[("ORDERS_WAIT_LIMIT", "3s")]).await;
+    async fn every_retry_gets_409_while_the_key_is_held(
+        world: World,
+        settings = &[("ORDERS_WAIT_LIMIT", "3s")],
+    ) {
         let shop = world.shop();
         let holder = OpenTransaction::claims(world.database(), CREATE, "held");
         let leader = post_held_meanwhile(&shop);
@@ -78,8 +80,10 @@ on_postgres! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn a_client_may_choose_to_wait_less_and_not_to_wait_more(world: World) {
-        world.restart(&[("ORDERS_WAIT_LIMIT", "1s")]).await;
+    async fn a_client_may_choose_to_wait_less_and_not_to_wait_more(
+        world: World,
+        settings = &[("ORDERS_WAIT_LIMIT", "1s")],
+    ) {
         let shop = world.shop();
         let holder = OpenTransaction::claims(world.database(), CREATE, "held");
         for (requested, applied) in [(0, "wait=0"), (1, "wait=1"), (60, "wait=1")] {
@@ -154,8 +158,10 @@ on_postgres! {
 
     /// The first call has not reached its key yet, or holds it. The others are answered without a
     /// turn, at once: who waited for it would wait for longer than a test does.
-    async fn an_unauthorised_request_does_not_learn_that_a_key_is_in_use(world: World) {
-        world.restart(&[("ORDERS_WAIT_LIMIT", "60s")]).await;
+    async fn an_unauthorised_request_does_not_learn_that_a_key_is_in_use(
+        world: World,
+        settings = &[("ORDERS_WAIT_LIMIT", "60s")],
+    ) {
         for locked in ["claims", "outbox"] {
             let caller = || world.caller(TENANT, locked, &["orders:write"]);
             let (shop, revoked) = (caller(), caller());
@@ -211,8 +217,10 @@ on_postgres! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn an_exhausted_pool_is_not_reported_as_key_in_progress(world: World) {
-        world.restart(&[("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "3s"), ("ORDERS_WAIT_LIMIT", "60s")]).await;
+    async fn an_exhausted_pool_is_not_reported_as_key_in_progress(
+        world: World,
+        settings = &[("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "3s"), ("ORDERS_WAIT_LIMIT", "60s")],
+    ) {
         let shop = world.shop();
         let holder = OpenTransaction::claims(world.database(), CREATE, "held");
         let waiter = post_held_meanwhile(&shop);
@@ -251,8 +259,10 @@ on_postgres! {
         }
     }
 
-    async fn a_held_key_blocks_no_other_key(world: World) {
-        world.restart(&[("ORDERS_WAIT_LIMIT", "60s"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
+    async fn a_held_key_blocks_no_other_key(
+        world: World,
+        settings = &[("ORDERS_WAIT_LIMIT", "60s"), ("ORDERS_POOL_TIMEOUT", "60s")],
+    ) {
         let shop = world.shop();
         let holder = OpenTransaction::claims(world.database(), CREATE, "held");
         let retries: Vec<_> = (0..60).map(|_| post_held_meanwhile(&shop)).collect();

@@ -29,8 +29,10 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn a_pool_of_one_connection_serves_fifty_replays_of_one_key(world: World) {
-        world.restart(&[("ORDERS_POOL_SIZE", "1")]).await;
+    async fn a_pool_of_one_connection_serves_fifty_replays_of_one_key(
+        world: World,
+        settings = &[("ORDERS_POOL_SIZE", "1")],
+    ) {
         let shop = world.shop();
         let first = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         let answers = send_at_once(&shop, "one", &smallest(), 50).await;

@@ -38,12 +38,12 @@ struct Fixture<'a> {
 
 impl<'a> Fixture<'a> {
     /// The shop's product 1 is `ABC`.
-    async fn new(world: &'a World, in_shop: i64, in_erp: i64) -> Fixture<'a> {
+    fn new(world: &'a World, in_shop: i64, in_erp: i64) -> Fixture<'a> {
         let (store, erp) = (Scripted::<Store>::start(), Scripted::<Warehouse>::start());
         store.with(|store| store.add(1, "ABC", in_shop));
         erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), in_erp));
         let url = format!("http://{}", store.address());
-        let webhooks = Woo::connect_with(world, &["--url", &url, "--api-key-env", KEY.0], &[KEY, FAST[0]]).await;
+        let webhooks = Woo::with_api(world, &url, KEY.0);
         let mut connection = relay::remote(TENANT, Destination::Erp, "odoo", &format!("http://{}/", erp.address()));
         OPTIONS.clone_into(&mut connection.options);
         relay::set(world, &connection);

@@ -7,10 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use order_service::commands::Service;
 use order_service::config::Config;
-use order_service::db::Pools;
-use order_service::workers::inbox::Inbox;
+use order_service::db::{Db, Pools};
+use order_service::store::api_key;
+use order_service::store::shop::{self, Shop};
+use order_service::workers::inbox::{Inbox, save_shop};
 use reqwest::{Method, RequestBuilder};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::Sha256;
 
 use super::database::Database;
@@ -18,7 +20,7 @@ use super::http::{Caller, Response, send};
 use super::process;
 use super::relay::FAST;
 use super::settings::config;
-use super::world::{TENANT, World};
+use super::world::{CLIENT, SCOPES, TENANT, World};
 
 /// The name and value of the variable that holds the captures' secret. The value has characters
 /// that WooCommerce escapes.
@@ -26,6 +28,9 @@ pub const SECRET: (&str, &str) = ("ORDERS_SECRET_WOO", "tajne & <heslo>");
 
 /// The channel of the tests' shop.
 pub const CHANNEL: &str = "woocommerce/sk";
+
+/// The day of the oldest capture. By default a new shop ignores orders from before today.
+const FIRST_DAY: &str = "2026-12-17";
 
 /// A captured request.
 #[derive(Clone, Debug)]
@@ -94,20 +99,41 @@ pub struct Woo {
 }
 
 impl Woo {
-    /// Restarts the service with the shop's secret, and connects the shop through the CLI.
-    pub async fn connect(world: &World, options: &[&str]) -> Self {
-        Self::connect_with(world, options, &[]).await
+    /// Stores a new shop without an API.
+    pub fn connect(world: &World) -> Self {
+        Self::insert(world, |shop| shop)
     }
 
-    /// Like [`Woo::connect`], with more settings for the CLI.
-    pub async fn connect_with(world: &World, options: &[&str], settings: &[(&str, &str)]) -> Self {
-        world.restart(&[SECRET]).await;
+    /// Stores a new shop with these settings, a JSON object.
+    pub fn with_settings(world: &World, settings: &str) -> Self {
+        Self::insert(world, |shop| Shop { settings: settings.to_owned(), ..shop })
+    }
+
+    /// Stores a new shop whose API is at `url`, with the key in the variable `key_name`.
+    pub fn with_api(world: &World, url: &str, key_name: &str) -> Self {
+        Self::insert(world, |shop| Shop { url: Some(url.to_owned()), api_key_name: Some(key_name.to_owned()), ..shop })
+    }
+
+    fn insert(world: &World, adjust: impl FnOnce(Shop) -> Shop) -> Self {
+        let mut db = Db::open(&config(world.database().url(), &[]).database).expect("the database opens");
+        api_key::issue(&mut db, TENANT, CLIENT, SCOPES).expect("the tenant is created with its first key");
+        let known = shop::find(&mut db, TENANT, CHANNEL).expect("the database works");
+        assert!(known.is_none(), "the shop is connected; change it with `Woo::set_by_cli`");
+        let new = shop::new(&mut db, TENANT, CHANNEL, "woocommerce", SECRET.0).expect("the database works");
+        let seen_until = format!("{FIRST_DAY}T00:00:00").parse().expect("a timestamp");
+        let shop = adjust(Shop { settings: default_settings(), seen_until, ..new });
+        let path = format!("/v1/shops/{}", shop.path);
+        save_shop(&mut db, shop).expect("the database works");
+        Self { service: world.anonymous(), path }
+    }
+
+    /// Connects or changes the shop with `shop set`, for tests of that command.
+    pub fn set_by_cli(world: &World, options: &[&str], settings: &[(&str, &str)]) -> Self {
         world.shop();
         let set = ["shop", "set", "--tenant", TENANT, "--channel", CHANNEL, "--kind", "woocommerce"];
-        // By default a new shop ignores orders from before today, and the captures are older.
-        let begin: &[&str] =
-            if options.contains(&"--settings") { &[] } else { &["--settings", r#"{"since":"2026-12-17"}"#] };
-        let arguments = [&set[..], &["--secret-env", SECRET.0], options, begin].concat();
+        let defaults = default_settings();
+        let defaults: &[&str] = if options.contains(&"--settings") { &[] } else { &["--settings", &defaults] };
+        let arguments = [&set[..], &["--secret-env", SECRET.0], options, defaults].concat();
         let output = process::run(world.database().url(), &arguments, &[&[SECRET], settings].concat());
         assert!(output.status.success(), "{output:?}");
         let address = String::from_utf8(output.stdout).expect("an address is text");
@@ -129,6 +155,10 @@ impl Woo {
     pub async fn try_send(&self, capture: &Capture) -> Response {
         send(capture.request(&self.service, &self.path)).await
     }
+}
+
+fn default_settings() -> String {
+    json!({"since": FIRST_DAY}).to_string()
 }
 
 /// An inbox that the test drives.

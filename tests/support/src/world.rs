@@ -13,6 +13,7 @@ use std::time::Duration;
 use actix_web::dev::ServerHandle;
 use actix_web::rt::task::JoinHandle;
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use order_service::app::{App, StartError};
 use order_service::db::{Db, OpenError};
 use order_service::id::TenantId;
@@ -25,6 +26,7 @@ use super::process::Process;
 use super::raw::RawConnection;
 use super::settings::config;
 use super::wait::eventually;
+use super::woocommerce;
 
 /// Only ends a test that hangs. A busy machine can be ten times slower than an idle one.
 const LIMIT: Duration = Duration::from_mins(15);
@@ -40,25 +42,13 @@ pub const CLIENT: &str = "shop";
 pub const SCOPES: &[&str] = &["orders:write", "orders:read"];
 
 /// Generates two tests for each function: `<name>::sqlite` and `<name>::postgres`.
+///
+/// The service starts with the settings after the parameter, if there are any:
+/// `async fn name(world: World, settings = &[("ORDERS_POOL_SIZE", "1")])`.
 #[macro_export]
 macro_rules! on_both_databases {
-    ($($(#[$attribute:meta])* async fn $name:ident($world:ident: $kind:ty) $body:block)+) => {$(
-        $(#[$attribute])*
-        mod $name {
-            use super::*;
-
-            async fn body($world: $kind) $body
-
-            #[test]
-            fn sqlite() {
-                $crate::world::prove($crate::database::Dialect::Sqlite, body);
-            }
-
-            #[test]
-            fn postgres() {
-                $crate::world::prove($crate::database::Dialect::Postgres, body);
-            }
-        }
+    ($($(#[$attribute:meta])* async fn $name:ident $parameters:tt $body:block)+) => {$(
+        $crate::test_module! { [sqlite: Sqlite, postgres: Postgres] $(#[$attribute])* $name $parameters $body }
     )+};
 }
 pub use on_both_databases;
@@ -66,21 +56,40 @@ pub use on_both_databases;
 /// Generates only `<name>::postgres`, for tests that need row locks or several processes.
 #[macro_export]
 macro_rules! on_postgres {
-    ($($(#[$attribute:meta])* async fn $name:ident($world:ident: $kind:ty) $body:block)+) => {$(
+    ($($(#[$attribute:meta])* async fn $name:ident $parameters:tt $body:block)+) => {$(
+        $crate::test_module! { [postgres: Postgres] $(#[$attribute])* $name $parameters $body }
+    )+};
+}
+pub use on_postgres;
+
+/// Generates the module of one test function, with a test for each database.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! test_module {
+    (
+        [$($test:ident: $dialect:ident),+]
+        $(#[$attribute:meta])* $name:ident($world:ident: $kind:ty $(, settings = $settings:expr)? $(,)?) $body:block
+    ) => {
         $(#[$attribute])*
         mod $name {
             use super::*;
 
             async fn body($world: $kind) $body
 
-            #[test]
-            fn postgres() {
-                $crate::world::prove($crate::database::Dialect::Postgres, body);
+            fn run_on(dialect: $crate::database::Dialect) {
+                let settings: &[&[(&str, &str)]] = &[$($settings)?];
+                $crate::world::prove_with(dialect, &settings.concat(), body);
             }
+
+            $(
+                #[test]
+                fn $test() {
+                    run_on($crate::database::Dialect::$dialect);
+                }
+            )+
         }
-    )+};
+    };
 }
-pub use on_postgres;
 
 /// The argument of every test function.
 pub struct World {
@@ -106,12 +115,26 @@ pub fn prove<F: Future<Output = ()>>(dialect: Dialect, body: impl FnOnce(World) 
     prove_within(LIMIT, dialect, body);
 }
 
+/// Like [`prove`], with a service that starts with these settings.
+pub fn prove_with<F: Future<Output = ()>>(dialect: Dialect, settings: &[(&str, &str)], body: impl FnOnce(World) -> F) {
+    run_test(LIMIT, dialect, settings, Box::new(|world| body(world).boxed_local()));
+}
+
 /// Like [`prove`], with another timeout.
 pub fn prove_within<F: Future<Output = ()>>(limit: Duration, dialect: Dialect, body: impl FnOnce(World) -> F) {
+    run_test(limit, dialect, &[], Box::new(|world| body(world).boxed_local()));
+}
+
+/// Boxed, so that the runtime around a test is compiled once instead of once for each test.
+type Body<'a> = Box<dyn FnOnce(World) -> LocalBoxFuture<'a, ()> + 'a>;
+
+fn run_test(limit: Duration, dialect: Dialect, settings: &[(&str, &str)], body: Body<'_>) {
+    // With the shop's secret, a test can connect the shop without a restart.
+    let settings = [&[woocommerce::SECRET], settings].concat();
     actix_web::rt::System::new().block_on(async {
         let resources = Rc::new(Resources { database: Database::migrated(dialect), apps: RefCell::default() });
         let test = async {
-            resources.run(resources.build(&[])).await;
+            resources.run(resources.build(&settings)).await;
             body(World { resources: Rc::clone(&resources) }).await;
         };
         let outcome = AssertUnwindSafe(tokio::time::timeout(limit, test)).catch_unwind().await;

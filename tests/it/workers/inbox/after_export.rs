@@ -68,7 +68,7 @@ fn with_refund(mut order: Value, amount: &str) -> Value {
 
 on_both_databases! {
     async fn cancel_reopen_cancel_has_a_key_for_each_step(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         connect_sandbox(&world, TENANT);
         for (hour, status) in (1..).zip(["on-hold", "cancelled", "on-hold", "cancelled"]) {
             save(&world, &shop, &at(hour, status, false)).await;
@@ -83,7 +83,7 @@ on_both_databases! {
     }
 
     async fn a_reopening_waits_for_its_cancellation(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         connect_sandbox(&world, TENANT);
         save(&world, &shop, &at(1, "on-hold", false)).await;
         for order in [at(2, "cancelled", false), at(3, "on-hold", false)] {
@@ -96,7 +96,7 @@ on_both_databases! {
     }
 
     async fn a_webhook_erp_gets_a_reopened_order_only_if_it_never_had_it(world: World) {
-        let (shop, erp) = (Woo::connect(&world, &[]).await, FakeErp::start());
+        let (shop, erp) = (Woo::connect(&world), FakeErp::start());
         relay::connect(&world, TENANT, &erp, "resend");
         for order in [at(1, "on-hold", false), at(2, "cancelled", false)] {
             shop.send_order(&order).await;
@@ -111,7 +111,7 @@ on_both_databases! {
 
     async fn a_held_order_is_exported_at_once_and_released_by_its_payment(world: World) {
         let settings = r#"{"since":"2026-12-17","holdUntilPaid":["bacs"]}"#;
-        let (shop, erp) = (Woo::connect(&world, &["--settings", settings]).await, FakeErp::start());
+        let (shop, erp) = (Woo::with_settings(&world, settings), FakeErp::start());
         relay::connect(&world, TENANT, &erp, "resend");
         for (hour, status, held) in [(1, "on-hold", 1), (2, "failed", 1), (8, "processing", 0)] {
             let mut order = at(hour, status, held == 0);
@@ -125,7 +125,7 @@ on_both_databases! {
 
     async fn a_hold_ends_if_the_payment_and_an_earlier_refund_arrive_together(world: World) {
         let settings = r#"{"since":"2026-12-17","holdUntilPaid":["bacs"]}"#;
-        let shop = Woo::connect(&world, &["--settings", settings]).await;
+        let shop = Woo::with_settings(&world, settings);
         connect_sandbox(&world, TENANT);
         for mut order in [at(1, "on-hold", false), with_refund(at(8, "processing", true), "5.00")] {
             order["payment_method"] = json!("bacs");
@@ -136,7 +136,7 @@ on_both_databases! {
     }
 
     async fn a_failed_payment_cancels_nothing(world: World) {
-        let (shop, erp) = (Woo::connect(&world, &[]).await, FakeErp::start());
+        let (shop, erp) = (Woo::connect(&world), FakeErp::start());
         relay::connect(&world, TENANT, &erp, "resend");
         let steps = [("on-hold", false), ("failed", false), ("processing", true), ("failed", true), ("processing", true)];
         for (hour, (status, paid)) in (1..).zip(steps) {
@@ -147,7 +147,7 @@ on_both_databases! {
     }
 
     async fn an_operators_cancellation_reaches_the_shop_once_the_erp_agrees(world: World) {
-        let (shop, erp) = (Woo::connect(&world, &[]).await, FakeErp::start());
+        let (shop, erp) = (Woo::connect(&world), FakeErp::start());
         relay::connect(&world, TENANT, &erp, "resend");
         let told = notified(&world);
         save(&world, &shop, &at(8, "processing", true)).await;
@@ -166,7 +166,7 @@ on_both_databases! {
     }
 
     async fn an_edit_is_amended_and_a_lower_total_leaves_money_to_return(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         connect_sandbox(&world, TENANT);
         save(&world, &shop, &at(8, "processing", true)).await;
         let mut order = at(9, "processing", true);
@@ -181,7 +181,7 @@ on_both_databases! {
 
     async fn a_mistaken_refund_is_withdrawn_and_its_order_reopened(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         connect_sandbox(&world, TENANT);
         save(&world, &shop, &at(8, "processing", true)).await;
         api.with(|api| api.refunds = vec![json!({"id": 90, "amount": "12.50"})]);
@@ -195,7 +195,7 @@ on_both_databases! {
 
     async fn refunding_the_rest_finishes_an_order_before_or_after_its_parcel(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         connect_sandbox(&world, TENANT);
         let told = notified(&world);
         for (id, refund_first, expected) in [(1, true, "order.shipped"), (2, false, "order.fulfilled")] {
@@ -225,7 +225,7 @@ on_both_databases! {
 
     async fn a_rejected_order_is_fetched_before_it_is_resent(world: World) {
         let (api, erp) = (Scripted::<Api>::start(), FakeErp::start());
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         relay::connect(&world, TENANT, &erp, "resend");
         let mut order = at(7, "on-hold", false);
         order["line_items"][0]["sku"] = json!("");

@@ -20,7 +20,7 @@ on_both_databases! {
     async fn any_order_of_webhooks_ends_in_the_same_orders(world: World) {
         let seed = fastrand::u64(..);
         println!("seed {seed}");
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         for round in 0..ROUNDS {
             let mut random = Rng::with_seed(seed + round);

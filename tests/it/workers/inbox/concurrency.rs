@@ -15,7 +15,7 @@ use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 on_both_databases! {
     async fn two_processes_on_one_backlog_have_one_effect(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         for name in ["05a", "05b", "05c", "05d", "12a", "12c", "04b"] {
             shop.send(name).await;
         }
@@ -31,7 +31,7 @@ on_both_databases! {
 
     async fn a_slow_process_does_not_undo_a_later_event(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
-        let (shop, slow) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, slow) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let mut sold = at(7, "on-hold", false);
         sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
         api.with(|api| (api.refunds, api.gate) = (vec![sold["refunds"][0].clone()], Some(Arc::clone(&gate))));
@@ -52,7 +52,7 @@ on_both_databases! {
 
 on_postgres! {
     async fn a_key_in_progress_is_retried_as_it_is(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[("ORDERS_WAIT_LIMIT", "1s")]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[("ORDERS_WAIT_LIMIT", "1s")]));
         shop.send("01b").await;
         let key = format!("{CHANNEL}:15:create:1");
         let claim = format!(

@@ -18,7 +18,7 @@ use support::world::{TENANT, World, on_both_databases};
 /// A shop with one paid order, and a database that rejects a second payment, as after a bad
 /// migration.
 async fn with_failing_payments(world: &World) -> Woo {
-    let (shop, mut other) = (Woo::connect(world, &[]).await, order(2, "2026-12-17T07:00:00"));
+    let (shop, mut other) = (Woo::connect(world), order(2, "2026-12-17T07:00:00"));
     other["date_paid_gmt"] = "2026-12-17T07:00:00".into();
     shop.send_order(&other).await;
     work(world, &inbox(world, &[])).await;
@@ -89,7 +89,7 @@ on_both_databases! {
     }
 
     async fn a_payment_that_an_operator_has_booked_is_never_sent(world: World) {
-        let (shop, mut paid) = (Woo::connect(&world, &[]).await, at(8, "processing", true));
+        let (shop, mut paid) = (Woo::connect(&world), at(8, "processing", true));
         send_unpaid(&world, &shop).await;
         world.database().execute("UPDATE orders SET status = 'confirmed'");
         paid["total"] = "17.50".into();
@@ -136,7 +136,7 @@ on_both_databases! {
     }
 
     async fn deletion_keeps_queued_payments_and_refunds(world: World) {
-        let (shop, mut sold) = (Woo::connect(&world, &[]).await, at(8, "packing", true));
+        let (shop, mut sold) = (Woo::connect(&world), at(8, "packing", true));
         send_unpaid(&world, &shop).await;
         delete(&shop).await;
         sold["payment_method"] = "bacs".into();
@@ -148,7 +148,7 @@ on_both_databases! {
     }
 
     async fn a_failed_purchase_is_imported_before_its_custom_status(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         create(&world.caller(TENANT, "other", &["orders:write"]), "first").await;
         world.database().execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id)");
         send_unpaid(&world, &shop).await;
@@ -179,7 +179,7 @@ on_both_databases! {
     }
 
     async fn a_change_that_has_waited_replaces_no_later_correction(world: World) {
-        let (shop, mut edited) = (Woo::connect(&world, &[]).await, at(8, "pending", false));
+        let (shop, mut edited) = (Woo::connect(&world), at(8, "pending", false));
         send_unpaid(&world, &shop).await;
         edited["billing"]["city"] = "Elsewhere".into();
         shop.send_order(&edited).await;
@@ -233,7 +233,7 @@ on_both_databases! {
     }
 
     async fn reopening_after_an_interrupted_cancellation_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send_unpaid(&world, &shop).await;
         for (hour, status) in [(8, "cancelled"), (9, "on-hold")] {
             shop.send_order(&at(hour, status, false)).await;
@@ -250,7 +250,7 @@ on_both_databases! {
 
     async fn two_edits_in_a_backlog_trigger_no_poll(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, mut edited) = (connect(&world, &api).await, at(8, "on-hold", false));
+        let (shop, mut edited) = (connect(&world, &api), at(8, "on-hold", false));
         poll(&world).await;
         send_unpaid(&world, &shop).await;
         edited["billing"]["city"] = "First".into();
@@ -266,7 +266,7 @@ on_both_databases! {
     }
 
     async fn an_edit_in_the_same_backlog_does_not_change_what_was_paid(world: World) {
-        let (shop, paid, mut edited) = (Woo::connect(&world, &[]).await, at(8, "processing", true), at(9, "processing", true));
+        let (shop, paid, mut edited) = (Woo::connect(&world), at(8, "processing", true), at(9, "processing", true));
         (edited["total"], edited["fee_lines"]) = ("17.50".into(), json!([{ "id": 9, "name": "Wrapping", "total": "5.00", "total_tax": "0.00" }]));
         for order in [&paid, &edited] {
             shop.send_order(order).await;
@@ -276,7 +276,7 @@ on_both_databases! {
     }
 
     async fn each_further_change_of_a_field_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send_paid(&world, &shop, 7, "Here").await;
         world.database().execute("UPDATE orders SET status = 'confirmed'");
         for (hour, city, lines) in [(8, "Second", 1), (9, "Second", 0), (10, "Third", 1), (11, "Fourth", 1), (12, "Fifth", 1), (13, "Here", 1), (14, "Here", 0)] {
@@ -287,7 +287,7 @@ on_both_databases! {
     }
 
     async fn reused_id_does_not_mix_up_payments(world: World) {
-        let (shop, mut other) = (Woo::connect(&world, &[]).await, at(8, "cancelled", true));
+        let (shop, mut other) = (Woo::connect(&world), at(8, "cancelled", true));
         (other["total"], other["order_key"]) = ("10.00".into(), "wc_order_before".into());
         shop.send_order(&other).await;
         work(&world, &inbox(&world, &[])).await;
@@ -297,7 +297,7 @@ on_both_databases! {
 
     /// The ERP is away, so the cancel is not final, and the payment still goes there.
     async fn paying_a_pending_order_that_is_being_cancelled_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send_unpaid(&world, &shop).await;
         shop.send_order(&at(8, "pending", false)).await;
         work(&world, &inbox(&world, &[])).await;
@@ -311,7 +311,7 @@ on_both_databases! {
 
     /// The webhook that opened it is lost.
     async fn a_custom_status_does_not_hide_a_reopening(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send_unpaid(&world, &shop).await;
         for (hour, status) in [(8, "cancelled"), (10, "packing"), (11, "on-hold")] {
             shop.send_order(&at(hour, status, false)).await;
@@ -322,7 +322,7 @@ on_both_databases! {
     }
 
     async fn a_revoked_key_loses_no_refund_and_no_cancel(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send_paid(&world, &shop, 8, "Here").await;
         world.database().execute("UPDATE api_keys SET revoked_at = created_at");
         let mut refunded = at(9, "refunded", true);
@@ -330,19 +330,19 @@ on_both_databases! {
         shop.send_order(&refunded).await;
         work(&world, &inbox(&world, &[])).await;
         assert!(has_only(&world, "shop_key_revoked"));
-        Woo::connect(&world, &[]).await;
+        Woo::set_by_cli(&world, &[], &[]);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world)[0][1].as_str(), world.count("refunds"), codes(&world)), (Some("cancelled"), 1, Vec::new()));
     }
 
     async fn closing_the_issue_of_a_revoked_key_keeps_the_webhook(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         world.database().execute("UPDATE api_keys SET revoked_at = created_at");
         shop.send_order(&at(8, "processing", true)).await;
         work(&world, &inbox(&world, &[])).await;
         assert!(has_only(&world, "shop_key_revoked"));
         close_all(&world);
-        Woo::connect(&world, &[]).await;
+        Woo::set_by_cli(&world, &[], &[]);
         // Skips the delay before the next retry.
         world.database().execute("UPDATE inbox_events SET due_at = received_at WHERE due_at IS NOT NULL");
         work(&world, &inbox(&world, &[])).await;
@@ -350,7 +350,7 @@ on_both_databases! {
     }
 
     async fn queued_cancellation_applies_unless_reverted(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send_unpaid(&world, &shop).await;
         for (hour, later, status) in [(8, "on-hold", "accepted"), (10, "pending", "cancelled")] {
             shop.send_order(&at(hour, "cancelled", false)).await;

@@ -13,7 +13,7 @@ use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
     async fn a_new_purchase_dated_before_the_first_day_is_an_issue(world: World) {
-        let (shop, at) = (Woo::connect(&world, &["--from", "2020-03-11"]).await, "2002-01-01T00:00:00");
+        let (shop, at) = (Woo::set_by_cli(&world, &["--from", "2020-03-11"], &[]), "2002-01-01T00:00:00");
         let dated = |id: u32, status: &str, modified: &str| {
             order("12c", json!({"id": id, "status": status, "date_created_gmt": at, "date_paid_gmt": at, "date_modified_gmt": modified}))
         };

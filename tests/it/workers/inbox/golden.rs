@@ -24,7 +24,7 @@ const COMMANDS: &str = "SELECT command, idempotency_key, reply_status, \
 async fn replay(world: &World, title: &str) {
     let expected = GOLDEN.split("# ").find_map(|section| section.strip_prefix(title)?.strip_prefix('\n'));
     let expected = expected.expect("the file has this section");
-    let (shop, inbox) = (Woo::connect(world, &[]).await, inbox(world, &[]));
+    let (shop, inbox) = (Woo::connect(world), inbox(world, &[]));
     let order_id = Regex::new("ord_[0-9a-f]+").expect("the pattern is valid");
     let (mut actual, mut seen) = (String::new(), HashSet::new());
     for name in expected.lines().filter(|line| !line.starts_with(' ')) {

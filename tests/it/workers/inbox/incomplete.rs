@@ -25,7 +25,7 @@ fn blank(whole: &Value) -> Value {
 /// A new refund arrives in an order that `spoil` has changed, and is sent after the next poll.
 async fn a_refund_waits(world: &World, spoil: fn(&mut Value)) {
     let api = Scripted::<Api>::start();
-    let (shop, inbox) = (connect(world, &api).await, inbox(world, &[SECRET, KEY]));
+    let (shop, inbox) = (connect(world, &api), inbox(world, &[SECRET, KEY]));
     let mut refunded = at(8, "processing", true);
     refunded["refunds"] = json!([{"id": 9, "total": "-5", "date_created_gmt": "2026-12-17T08:00:00"}]);
     api.with(|api| (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()]));
@@ -52,7 +52,7 @@ on_both_databases! {
         let api = Scripted::<Api>::start();
         let mut refunded = at(8, "processing", true);
         refunded["refunds"] = json!([{"id": 9, "total": "-5"}]);
-        connect(&world, &api).await;
+        connect(&world, &api);
         for (amount, refunds) in [("0.000000", 0), ("5.000000", 1)] {
             api.with(|api| (api.refunds, api.orders) = (vec![json!({"id": 9, "amount": amount})], vec![refunded.clone()]));
             poll(&world).await;
@@ -62,7 +62,7 @@ on_both_databases! {
 
     async fn transfer_amount_comes_from_complete_order_even_in_trash(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let mut paid = at(8, "processing", true);
         (paid["refunds"], paid["payment_method"]) = (json!([{"id": 9, "total": "-"}]), "bacs".into());
         shop.send_order(&paid).await;
@@ -75,7 +75,7 @@ on_both_databases! {
 
     async fn purchase_without_key_and_customer_is_refetched(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await.send_order(&blank(&at(7, "on-hold", false))).await;
+        connect(&world, &api).send_order(&blank(&at(7, "on-hold", false))).await;
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((world.count("orders"), codes(&world).len()), (0, 1));
         api.with(|api| api.orders = vec![at(7, "on-hold", false)]);
@@ -85,7 +85,7 @@ on_both_databases! {
 
     async fn a_blank_order_is_cancelled_at_once_and_its_refund_follows(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let mut whole = at(8, "cancelled", true);
         whole["refunds"] = json!([{"id": 9, "total": "-5"}]);
         for order in [at(7, "processing", true), blank(&whole)] {
@@ -107,7 +107,7 @@ on_both_databases! {
 
     async fn blank_return_cancels_nothing(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let (mut part, mut whole) = (at(7, "completed", true), at(8, "refunded", true));
         let refunds = vec![json!({"id": 10, "total": "-7.50"}), json!({"id": 9, "total": "-5"})];
         (part["refunds"], whole["refunds"]) = (json!([refunds[1]]), json!(refunds));
@@ -122,7 +122,7 @@ on_both_databases! {
 
     async fn full_refund_without_amount_stops_delivery(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let mut refunded = at(8, "refunded", true);
         (refunded["refunds"], refunded["date_completed_gmt"]) = (json!([{"id": 9, "total": "-"}]), Value::Null);
         for order in [at(7, "processing", true), refunded] {

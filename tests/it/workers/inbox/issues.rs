@@ -27,7 +27,7 @@ pub(super) async fn send(world: &World, shop: &Woo, order: &Value) {
 
 on_both_databases! {
     async fn closing_an_entry_keeps_newer_issues_open(world: World) {
-        let (shop, desk) = (Woo::connect(&world, &[]).await, world.caller(TENANT, "anna", DESK));
+        let (shop, desk) = (Woo::connect(&world), world.caller(TENANT, "anna", DESK));
         send(&world, &shop, &order("05a", json!({}))).await;
         world.database().execute("UPDATE orders SET status = 'confirmed'");
         send(&world, &shop, &order("05b", json!({}))).await;
@@ -39,7 +39,7 @@ on_both_databases! {
     }
 
     async fn expiry_removes_personal_data_but_detects_reused_ids(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         for order in [order("23a", json!({})), order("02", json!({})), order("05a", json!({"status": "custom"}))] {
             send(&world, &shop, &order).await;
         }
@@ -56,7 +56,7 @@ on_both_databases! {
     }
 
     async fn a_huge_order_is_one_short_entry(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &order("23a", json!({"id": 1, "fee_lines": vec![0; 50_000]}))).await;
         send(&world, &shop, &order("23a", json!({"id": 2, "status": "odd", "number": "9".repeat(100_000)}))).await;
         send(&world, &shop, &order("23a", json!({"id": "9".repeat(100_000)}))).await;
@@ -66,7 +66,7 @@ on_both_databases! {
     }
 
     async fn an_ended_order_that_a_backup_may_lack_is_an_issue(world: World) {
-        let (shop, erp) = (Woo::connect(&world, &[]).await, FakeErp::start());
+        let (shop, erp) = (Woo::connect(&world), FakeErp::start());
         connect(&world, TENANT, &erp, "lookup");
         let over = |id: u8, status: &str, begun: &str| order("23a", json!({"id": id, "status": status, "date_created_gmt": begun}));
         let begun = Capture::read("23a").json()["date_created_gmt"].as_str().expect("a date").to_owned();
@@ -82,7 +82,7 @@ on_both_databases! {
     }
 
     async fn reused_id_does_not_cancel_the_old_order(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &order("23a", json!({}))).await;
         let new = |status: &str, day: u8| {
             order("23a", json!({"order_key": "wc_order_new", "status": status, "date_modified_gmt": format!("2099-01-0{day}T00:00:00")}))
@@ -98,7 +98,7 @@ on_both_databases! {
     }
 
     async fn reused_id_is_detected_after_deletion(world: World) {
-        let (shop, bought) = (Woo::connect(&world, &[]).await, order("23a", json!({})));
+        let (shop, bought) = (Woo::connect(&world), order("23a", json!({})));
         send(&world, &shop, &bought).await;
         shop.try_send(&Capture::signed("order.deleted", &json!({"id": bought["id"]}))).await.expect(200);
         work(&world, &inbox(&world, &[])).await;
@@ -110,7 +110,7 @@ on_both_databases! {
     }
 
     async fn purchase_survives_shop_clock_going_back(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let at = |id: u8, status: &str, time: &str| order("23a", json!({"id": id, "status": status, "date_modified_gmt": format!("2026-12-24T{time}:00")}));
         send(&world, &shop, &at(1, "pending", "11:00")).await;
         send(&world, &shop, &at(1, "processing", "10:05")).await;
@@ -118,19 +118,19 @@ on_both_databases! {
     }
 
     async fn an_order_with_too_many_values_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &order("23a", json!({"plugin": vec![0; 100_000]}))).await;
         assert!(world.count("orders") == 0 && text(&world).contains("values"), "{:?}", codes(&world));
     }
 
     async fn out_of_range_date_is_ignored(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "-9999-01-01T00:00:00"}))).await;
         assert_eq!(world.count("shop_orders WHERE modified_at IS NULL"), 1);
     }
 
     async fn id_unusable_as_key_does_not_block_later_orders(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         shop.send_order(&order("23a", json!({"id": "a b"}))).await;
         shop.send_order(&order("23a", json!({}))).await;
         inbox(&world, &[]).process_once().await.expect("the database works");
@@ -139,14 +139,14 @@ on_both_databases! {
 
     /// It takes many minutes where each refund reads the currency anew.
     async fn a_long_text_is_read_once_for_all_refunds(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let refunds: Vec<_> = (0..2_000).map(|id| json!({"id": id, "total": "-1"})).collect();
         send(&world, &shop, &order("23a", json!({"currency": format!("EUR{}", "<a>".repeat(50_000)), "refunds": refunds}))).await;
         assert!(text(&world).contains("2000 refunds"));
     }
 
     async fn an_unreadable_order_is_one_entry_and_stays_closed(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let mut empty = order("23a", json!({"line_items": [], "shipping_lines": []}));
         send(&world, &shop, &empty).await;
         empty["meta_data"].as_array_mut().expect("a list").reverse();
@@ -173,7 +173,7 @@ on_both_databases! {
     }
 
     async fn refunds_and_changes_of_an_order_are_one_entry_and_one_decision(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         shop.send("05a").await;
@@ -197,7 +197,7 @@ on_both_databases! {
     }
 
     async fn the_issue_of_an_empty_order_ends_when_its_goods_are_added(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &order("23a", json!({"line_items": [], "shipping_lines": []}))).await;
         assert_eq!(codes(&world).len(), 1);
         send(&world, &shop, &order("23a", json!({}))).await;
@@ -205,7 +205,7 @@ on_both_databases! {
     }
 
     async fn an_issue_ends_when_the_order_is_cancelled_here(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &Capture::read("20").json()).await;
         send(&world, &shop, &json!({"id": 46})).await;
         let entry = world.caller(TENANT, "anna", DESK).get("/v1/stuck").await.expect(200).json()["deliveries"][0].take();
@@ -218,7 +218,7 @@ on_both_databases! {
     }
 
     async fn a_cancellation_that_the_erp_rejects_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         send(&world, &shop, &order("05a", json!({}))).await;
@@ -235,7 +235,7 @@ on_both_databases! {
     }
 
     async fn money_that_the_erp_rejects_is_listed_once(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         erp.script(&[Step::Accept, Step::Reject("no"), Step::Reject("no")]);
@@ -250,7 +250,7 @@ on_both_databases! {
 
     /// The shop lets staff edit an order, and customers pay a second time, while it is 'pending'.
     async fn pending_status_hides_no_change_or_purchase(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &order("05a", json!({}))).await;
         for status in ["pending", "processing"] {
             send(&world, &shop, &order("05b", json!({"status": status}))).await;
@@ -267,7 +267,7 @@ on_both_databases! {
     }
 
     async fn deletion_issue_ends_when_order_is_restored(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         send(&world, &shop, &Capture::read("20").json()).await;
         send(&world, &shop, &json!({"id": 46})).await;
         assert!(has_only(&world, "order_deleted"));
@@ -282,7 +282,7 @@ on_both_databases! {
     }
 
     async fn changes_irrelevant_to_the_erp_are_ignored(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         send(&world, &shop, &Capture::read("24").json()).await;
@@ -302,7 +302,7 @@ on_both_databases! {
     }
 
     async fn purchase_date_counts_rather_than_checkout_date(world: World) {
-        let shop = Woo::connect(&world, &["--settings", r#"{"since":"2026-12-24"}"#]).await;
+        let shop = Woo::with_settings(&world, r#"{"since":"2026-12-24"}"#);
         // An old order that was changed today.
         send(&world, &shop, &order("22", json!({"id": 7}))).await;
         // Another one counts as paid since it was completed today.

@@ -25,7 +25,7 @@ async fn live(world: &World, shop: &Woo, names: &[&str]) {
 
 on_both_databases! {
     async fn update_before_create_makes_one_order(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         live(&world, &shop, &["01a", "01b", "01a"]).await;
         assert_eq!(orders(&world), [json!(["15", "accepted", "0"])]);
         let expected = Tally { lines: 4, ..Tally::orders(1) };
@@ -35,17 +35,17 @@ on_both_databases! {
     }
 
     async fn abandoned_checkout_is_not_imported(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         live(&world, &shop, &["02", "07", "12a"]).await;
         assert_eq!((Tally::of(world.database()), codes(&world)), (Tally::default(), Vec::new()));
     }
 
     async fn events_are_processed_when_permissions_return(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         world.database().execute("UPDATE api_keys SET revoked_at = created_at");
         live(&world, &shop, &["01a"]).await;
         assert_eq!((orders(&world).len(), codes(&world).len()), (0, 1));
-        Woo::connect(&world, &[]).await;
+        Woo::set_by_cli(&world, &[], &[]);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world).len(), codes(&world).len()), (1, 0));
     }
@@ -53,29 +53,29 @@ on_both_databases! {
     async fn events_are_processed_when_missing_setting_is_added(world: World) {
         let mut order = Capture::read("12c").json();
         order["status"] = json!("paid-b2b");
-        Woo::connect(&world, &[]).await.send_order(&order).await;
+        Woo::connect(&world).send_order(&order).await;
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world).len(), codes(&world).len()), (0, 1));
-        Woo::connect(&world, &["--settings", r#"{"bought":["paid-b2b"]}"#]).await;
+        Woo::set_by_cli(&world, &["--settings", r#"{"bought":["paid-b2b"]}"#], &[]);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world).len(), codes(&world).len()), (1, 0));
     }
 
     async fn two_webhooks_with_one_delivery_id_are_two_orders(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         live(&world, &shop, &["04a", "04b"]).await;
         assert_eq!(orders(&world), [json!(["18", "accepted", "0"]), json!(["19", "accepted", "47.63"])]);
     }
 
     async fn an_order_is_imported_when_it_is_paid_and_the_payment_is_sent_once(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         live(&world, &shop, &["12a", "12c", "12c"]).await;
         assert_eq!(orders(&world), [json!(["41", "accepted", "12.5"])]);
         assert_eq!(world.rows("SELECT reference FROM payments"), [json!({"reference": "pi_invented"})]);
     }
 
     async fn change_refund_and_cancellation_become_commands(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         live(&world, &shop, &["05a", "05b"]).await;
         let quantities: Vec<Value> = world.rows("SELECT qty FROM order_lines ORDER BY line_no");
         assert_eq!(quantities[0], json!({"qty": "2"}), "the shop has changed it before the ERP was asked");
@@ -90,7 +90,7 @@ on_both_databases! {
 
     /// A paused shop, or a stopped relay, can leave hours between what came and the work on it.
     async fn a_purchase_that_is_deleted_in_the_same_backlog_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         shop.send("05a").await;
         shop.send("05f").await;
@@ -107,7 +107,7 @@ on_both_databases! {
 
     /// One order has a date of 2136; the clock of a shop may also be a little fast.
     async fn a_cancellation_older_than_its_order_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         let now = retention::now(world.database());
         let soon = |seconds| {
@@ -132,7 +132,7 @@ on_both_databases! {
     }
 
     async fn change_during_unsent_attempt_applies_afterwards(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         live(&world, &shop, &["05a"]).await;
@@ -150,7 +150,7 @@ on_both_databases! {
     }
 
     async fn a_payment_follows_a_delayed_change_unless_an_operator_has_booked_it(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         connect(&world, TENANT, &FakeErp::start(), "hold");
         let send = async |id: u32, hour: u8, total: &str| {
             let mut order = at(hour, if hour == 7 { "on-hold" } else { "processing" }, hour > 7);
@@ -179,7 +179,7 @@ on_both_databases! {
     }
 
     async fn a_change_after_the_export_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         live(&world, &shop, &["05a"]).await;

@@ -31,7 +31,7 @@ async fn only_order(world: &World) -> Value {
 
 on_both_databases! {
     async fn a_marketplace_sub_order_is_not_imported_and_its_refund_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let parent = Capture::read("01b").json();
         let child = |id: u32, created_via: &str| {
             let mut child = parent.clone();
@@ -54,20 +54,20 @@ on_both_databases! {
     }
 
     async fn a_purchase_is_imported_with_all_its_fields(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         shop.send("01b").await;
         let expected: Value = serde_json::from_str(include_str!("../../../payloads/woocommerce/01b.order.json")).expect("JSON");
         assert_eq!(only_order(&world).await, expected);
     }
 
     async fn tax_rounded_once_is_kept(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         shop.send("08").await;
         assert_eq!(only_order(&world).await["totals"]["gross"], "48.46");
     }
 
     async fn thousands_of_taxes_map_to_their_rates(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let mut order = Capture::read("01b").json();
         let rates = order["tax_lines"].as_array_mut().expect("the order has taxes");
         rates.extend((10_000..25_000).map(|rate| json!({"rate_id": rate, "rate_percent": rate % 100})));
@@ -87,7 +87,7 @@ on_both_databases! {
     async fn shop_settings_control_the_mapping(world: World) {
         let settings = r##"{"bought":["packed"],"since":"2026-12-17","registrationNumber":["firma"],
             "skus":{"HRNCEK-01":"MUG-1","#13":"STICKER"}}"##;
-        let shop = Woo::connect(&world, &["--settings", settings]).await;
+        let shop = Woo::with_settings(&world, settings);
         let mut order = Capture::read("05a").json();
         order["status"] = json!("packed");
         order["line_items"][0]["quantity"] = json!(0.5);

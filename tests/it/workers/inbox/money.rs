@@ -44,7 +44,7 @@ fn summary(order: &Value) -> String {
 
 /// Has the shop send orders, and returns each as a client reads it.
 async fn taken(world: &World, sent: &[Value]) -> Vec<Value> {
-    let shop = Woo::connect(world, &[]).await;
+    let shop = Woo::connect(world);
     for order in sent {
         shop.send_order(order).await;
     }
@@ -145,7 +145,7 @@ on_both_databases! {
             "shipping_lines": [{"id": 5, "method_title": "Locker", "total": "0", "meta_data": [{"key": "pickup_point_id", "value": "BA-7"}]}],
         }), json!({}));
         renewal["shipping"]["phone"] = json!("+421 900 111 222");
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         shop.try_send(&Capture::signed("subscription.updated", &order(99, json!({"status": "on-hold"}), json!({})))).await.expect(200);
         shop.send_order(&order(102, json!({"status": "scheduled-payment"}), json!({}))).await;
         let taken = taken(&world, &[order(100, json!({}), json!({})), renewal]).await;
@@ -155,7 +155,7 @@ on_both_databases! {
     }
 
     async fn an_unreadable_order_is_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let post = |total| json!([{"id": 5, "method_title": "Post", "total": total}]);
         for (id, changes, line, words) in [
             (100, json!({}), json!({"quantity": null}), "no valid quantity for 'Mug'"),
@@ -172,7 +172,7 @@ on_both_databases! {
     }
 
     async fn payment_is_reduced_by_earlier_refunds(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let refunded = json!({"payment_method": "cod", "date_paid_gmt": null, "refunds": [{"id": 9, "reason": "", "total": "-5.00"}]});
         let mut sent = order(100, refunded, json!({}));
         shop.send_order(&sent).await;

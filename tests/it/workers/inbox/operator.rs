@@ -13,7 +13,7 @@ const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
 on_both_databases! {
     async fn error_payload_does_not_block_the_next_order(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         // No order costs so much.
         let mut vast = Capture::read("05a").json();
         (vast["id"], vast["total"], vast["total_tax"]) = (json!(31), json!("79228162514264337593543950335"), json!("-1"));
@@ -27,7 +27,7 @@ on_both_databases! {
     }
 
     async fn corrected_order_is_retried(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         world.database().execute("UPDATE api_keys SET scopes = 'orders:read' WHERE client_id = 'woocommerce/sk'");
         shop.send("05a").await;
         work(&world, &inbox(&world, &[])).await;
@@ -45,7 +45,7 @@ on_both_databases! {
     }
 
     async fn an_order_with_a_custom_status_can_be_imported_by_an_operator(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         let mut order = Capture::read("05a").json();
         order["status"] = json!("gift-wrapped");
@@ -63,7 +63,7 @@ on_both_databases! {
     }
 
     async fn a_refund_that_an_operator_has_booked_is_never_sent(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         shop.send("05a").await;
         work(&world, &inbox).await;
@@ -87,7 +87,7 @@ on_both_databases! {
     }
 
     async fn too_many_refunds_are_one_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         let mut order = Capture::read("05c").json();
         let refunds = |count: u32| (0..count).map(|id| json!({"id": id, "reason": "r".repeat(1_000), "total": "-0.01"})).collect();
@@ -140,7 +140,7 @@ on_both_databases! {
     }
 
     async fn erased_customer_data_is_not_reimported(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         world.caller(TENANT, "shop", &["orders:write"]);
         connect_to_none(&world, TENANT);
@@ -171,7 +171,7 @@ on_both_databases! {
     }
 
     async fn paused_shop_keeps_its_events(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         world.database().execute("UPDATE shops SET paused_at = created_at");
         shop.send("01b").await;

@@ -33,7 +33,7 @@ pub(super) async fn ship(world: &World) {
 
 on_both_databases! {
     async fn a_payment_of_an_order_cancelled_here_is_an_issue_once(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox).await;
         world.database().execute("UPDATE orders SET status = 'cancelled'");
@@ -49,7 +49,7 @@ on_both_databases! {
     }
 
     async fn payments_and_refunds_overtaken_by_deletion_still_apply(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox).await;
         delete(&shop).await;
@@ -67,7 +67,7 @@ on_both_databases! {
 
     async fn refund_awaiting_lines_proceeds_in_trash(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         let mut sold = at(7, "processing", true);
         api.with(|api| api.orders = vec![at(7, "trash", true)]);
         sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
@@ -82,7 +82,7 @@ on_both_databases! {
     }
 
     async fn a_change_during_a_rejected_cancellation_is_an_issue(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         relay::connect(&world, TENANT, &erp, "hold");
         shop.send_order(&at(7, "on-hold", false)).await;
@@ -101,7 +101,7 @@ on_both_databases! {
 
     async fn older_order_without_lines_is_refetched(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         let mut half = at(7, "on-hold", false);
         (half["line_items"], half["shipping_lines"]) = (json!([]), json!([]));
         api.with(|api| api.orders = vec![half, order(2, "2026-12-17T09:00:00")]);
@@ -114,7 +114,7 @@ on_both_databases! {
     }
 
     async fn a_late_purchase_ends_the_issue_of_a_custom_status(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         for (late, orders) in [(at(9, "packed", false), 0), (at(7, "pending", false), 0), (at(8, "on-hold", false), 1)] {
             shop.send_order(&late).await;
             work(&world, &inbox).await;
@@ -124,7 +124,7 @@ on_both_databases! {
 
     async fn an_order_in_the_trash_that_a_backup_lacks_is_an_issue(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         relay::connect(&world, TENANT, &FakeErp::start(), "lookup");
         world.database().execute(&format!("UPDATE connections SET restored_at = {}", crate::workers::retention::clock_plus(world.database(), 0)));
         api.with(|api| api.orders = vec![at(7, "trash", true)]);
@@ -136,7 +136,7 @@ on_both_databases! {
     }
 
     async fn a_payment_is_sent_while_the_erp_may_reject_the_cancellation(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox).await;
         world.database().execute("UPDATE orders SET status = 'cancelling'");
@@ -146,7 +146,7 @@ on_both_databases! {
     }
 
     async fn paying_a_pending_order_that_was_cancelled_here_is_an_issue(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         for (hour, status) in [(7, "on-hold"), (8, "pending")] {
             shop.send_order(&at(hour, status, false)).await;
             work(&world, &inbox).await;
@@ -158,7 +158,7 @@ on_both_databases! {
     }
 
     async fn a_correction_survives_a_rejected_cancellation(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         for (hour, status) in [(7, "on-hold"), (8, "cancelled"), (9, "cancelled")] {
             shop.send_order(&at(hour, status, false)).await;
             work(&world, &inbox).await;
@@ -172,7 +172,7 @@ on_both_databases! {
 
     async fn payments_and_refunds_with_lost_webhooks_are_found_in_trash(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox(&world, &[])).await;
         let mut trashed = at(8, "trash", true);
@@ -193,7 +193,7 @@ on_both_databases! {
 
     async fn unlisted_refund_is_deleted_only_if_shop_confirms(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let without_key = support::woocommerce::inbox(&world, &[]);
         let refunds = vec![json!({"id": 9, "total": "-5"})];
         for (hour, shown, there) in [(7, true, true), (8, false, true), (9, false, false)] {
@@ -212,7 +212,7 @@ on_both_databases! {
     }
 
     async fn payment_follows_rejected_order_after_issue_is_closed(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let desk = relay::shop_with(&world, &erp, "hold");
         erp.script(&[Step::Reject("no route")]);
@@ -233,7 +233,7 @@ on_both_databases! {
 
     async fn shipping_after_a_refund_is_an_issue_though_the_order_was_saved_since(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         shop.send_order(&at(7, "processing", true)).await;
         work(&world, &inbox).await;
         ship(&world).await;
@@ -249,7 +249,7 @@ on_both_databases! {
     }
 
     async fn a_full_refund_after_the_first_parcel_is_an_issue(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         shop.send_order(&at(7, "processing", true)).await;
         work(&world, &inbox).await;
         ship(&world).await;
@@ -263,7 +263,7 @@ on_both_databases! {
 
     async fn a_payment_waits_for_an_order_that_is_rejected_during_a_fetch(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let mut sold = at(8, "processing", true);
         sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
         api.with(|api| (api.refunds, api.gate) = (vec![sold["refunds"][0].clone()], Some(Arc::clone(&gate))));
@@ -278,7 +278,7 @@ on_both_databases! {
     }
 
     async fn a_payment_that_follows_its_order_undoes_no_correction(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox).await;
         world.database().execute("UPDATE orders SET status = 'rejected'");
@@ -294,7 +294,7 @@ on_both_databases! {
 
     async fn a_payment_is_sent_when_an_operator_takes_over_its_refund(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[]));
         let mut sold = at(8, "processing", true);
         (sold["refunds"], sold["payment_method"]) = (json!([{"id": 9, "total": "-5"}]), "bacs".into());
         shop.send_order(&sold).await;
@@ -309,7 +309,7 @@ on_both_databases! {
     }
 
     async fn a_deletion_is_an_issue_though_the_goods_left_while_it_was_queued(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         shop.send_order(&at(7, "processing", true)).await;
         work(&world, &inbox).await;
         delete(&shop).await;
@@ -322,7 +322,7 @@ on_both_databases! {
 
     async fn empty_order_list_is_not_a_deletion(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await.send_order(&at(7, "on-hold", false)).await;
+        connect(&world, &api).send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox(&world, &[])).await;
         for is_ill in [true, false] {
             api.with(|api| api.is_ill = is_ill);

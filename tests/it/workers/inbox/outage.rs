@@ -20,7 +20,7 @@ const SOON: Duration = Duration::from_mins(1);
 /// A shop that was just polled, and has sold something since. Its webhook is lost.
 async fn shop_with_a_lost_order(world: &World) -> Scripted<Api> {
     let api = Scripted::<Api>::start();
-    connect(world, &api).await;
+    connect(world, &api);
     poll(world).await;
     api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00")]);
     api
@@ -35,7 +35,7 @@ pub(super) async fn meet(gate: &Arc<Barrier>) {
 on_both_databases! {
     async fn a_cursor_in_the_future_hides_no_order(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         world.database().execute("UPDATE shops SET seen_until = '2999-01-01 00:00:00'");
         api.with(|api| api.orders = vec![order(1, "2100-01-01T00:00:00")]);
         poll(&world).await;
@@ -44,7 +44,7 @@ on_both_databases! {
 
     async fn daylight_saving_gap_hides_no_order(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         // A page ends in that hour, and a later poll begins in it.
         for (seen_until, numbers) in [("03-28 12:00", 10..16), ("03-29 02:15", 16..17)] {
             world.database().execute(&format!("UPDATE shops SET seen_until = '2026-{seen_until}:00', page_size = 5"));
@@ -56,7 +56,7 @@ on_both_databases! {
 
     async fn a_rate_limit_makes_the_pages_larger(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         world.database().execute("UPDATE shops SET page_size = 5");
         api.with(|api| api.orders = (10..16).map(|minute| order(minute, &format!("2026-12-17T07:{minute}:00"))).collect());
         // Only after a page that it has answered.
@@ -69,7 +69,7 @@ on_both_databases! {
 
     async fn a_slow_fetch_does_not_undo_a_webhook_that_has_overtaken_it(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         shop.send_order(&order(1, "2026-12-17T07:00:00")).await;
         let inbox = inbox(&world, &[SECRET, KEY]);
         work(&world, &inbox).await;
@@ -86,7 +86,7 @@ on_both_databases! {
     }
 
     async fn order_that_advanced_during_outage_is_imported(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let whole = json!([{"id": 9, "total": "-12.50"}]);
         for (number, status, completed) in [(1, "refunded", true), (2, "refunded", false), (3, "shipped", false)] {
             shop.send_order(&order(number, "2026-12-17T07:00:00")).await;
@@ -106,7 +106,7 @@ on_both_databases! {
 
     async fn a_rejected_cancellation_is_an_issue_during_a_fetch_or_days_later(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         relay::connect(&world, TENANT, &erp, "hold");
         let mut sold = order(1, "2026-12-17T07:00:00");
@@ -142,7 +142,7 @@ on_both_databases! {
     }
 
     async fn a_purchase_that_was_deleted_during_an_outage_stays_an_issue(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         for modified in ["2026-12-17T07:00:00", "2026-12-17T07:00:05"] {
             shop.send_order(&order(1, modified)).await;
         }
@@ -156,7 +156,7 @@ on_both_databases! {
 
     async fn the_next_poll_completes_an_incomplete_order(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         let whole = order(1, "2026-12-17T07:00:00");
         let mut half = whole.clone();
         (half["line_items"], half["shipping_lines"]) = (json!([]), json!([]));
@@ -169,7 +169,7 @@ on_both_databases! {
     }
 
     async fn a_deletion_hides_neither_a_queued_refund_nor_its_rejection(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         relay::connect(&world, TENANT, &erp, "hold");
         let mut sold = order(1, "2026-12-17T07:00:00");
@@ -191,7 +191,7 @@ on_both_databases! {
 
     async fn shop_clock_before_first_day_loses_no_purchase(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         let mut opened = order(1, "2026-12-17T07:00:00");
         opened["status"] = "pending".into();
         let bought = order(1, "2020-01-01T00:00:00");
@@ -246,7 +246,7 @@ on_both_databases! {
 
     async fn a_running_poll_does_not_undo_a_rewound_cursor(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
-        connect(&world, &api).await;
+        connect(&world, &api);
         api.with(|api| {
             api.orders = vec![order(1, "2026-12-17T05:00:00"), order(2, "2026-12-17T07:00:00")];
             api.gate = Some(Arc::clone(&gate));
@@ -266,7 +266,7 @@ on_both_databases! {
 
     async fn a_webhook_that_was_not_stored_triggers_a_poll(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         let is_due = async || is_polled_soon(&world).then_some(());
         poll(&world).await;
         assert!(!is_polled_soon(&world));
@@ -290,7 +290,7 @@ on_both_databases! {
 
     async fn a_webhook_with_an_error_instead_of_an_order_triggers_a_poll(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         poll(&world).await;
         api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00")]);
         shop.send_order(&json!({"code": "rest_no_route", "message": "No route was found."})).await;
@@ -304,7 +304,7 @@ on_both_databases! {
 
     async fn a_stopping_relay_schedules_polls_before_its_attempts_end(world: World) {
         let (api, erp) = (Scripted::<Api>::start(), FakeErp::start());
-        connect(&world, &api).await;
+        connect(&world, &api);
         erp.script(&[Step::Hang]);
         relay::create(&relay::shop_with(&world, &erp, "lookup"), "1").await;
         let patient = [("ORDERS_DRAIN", "10m"), ("ORDERS_ERP_TIMEOUT", "10m"), ("ORDERS_LEASE", "1h")];
@@ -318,7 +318,7 @@ on_both_databases! {
 
     async fn a_poll_that_could_not_be_stored_is_repeated(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
-        connect(&world, &api).await;
+        connect(&world, &api);
         api.with(|api| (api.orders, api.gate) = (vec![order(1, "2026-12-17T07:00:00")], Some(Arc::clone(&gate))));
         let inbox = inbox(&world, &[SECRET, KEY]);
         let rename = |from: &str, to: &str| {
@@ -339,7 +339,7 @@ on_both_databases! {
 
     async fn a_setting_sets_the_poll_interval(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         inbox(&world, &[SECRET, KEY, ("ORDERS_SHOP_INTERVAL", "1m")]).poll_once().await.expect("the database works");
         assert!(is_polled_soon(&world) && api.requests("/wp-json/wc/v3/webhooks") > 0);
     }
@@ -348,7 +348,7 @@ on_both_databases! {
 on_postgres! {
     async fn a_stopping_process_schedules_polls(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         let old = world.process(&[]);
         poll(&world).await;
         assert!(!is_polled_soon(&world));

@@ -134,9 +134,9 @@ impl Api {
 }
 
 /// Connects a shop with an API, whose poll cursor is before the captures.
-pub(super) async fn connect(world: &World, api: &Scripted<Api>) -> Woo {
+pub(super) fn connect(world: &World, api: &Scripted<Api>) -> Woo {
     let url = format!("http://{}", api.address());
-    let shop = Woo::connect_with(world, &["--url", &url, "--api-key-env", KEY.0], &[KEY, FAST[0]]).await;
+    let shop = Woo::with_api(world, &url, KEY.0);
     api.with(|api| (api.hook, api.hook_status) = (format!("https://orders.example{}", shop.path), "active"));
     world.database().execute("UPDATE shops SET seen_until = '2026-12-17 06:00:00'");
     shop
@@ -166,7 +166,7 @@ pub(super) fn is_polled_soon(world: &World) -> bool {
 on_both_databases! {
     async fn stale_snapshot_triggers_a_fetch(world: World) {
         let api = Scripted::<Api>::start();
-        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let changes = [(1, "/date_paid_gmt", "2026-12-17T04:00:00"), (2, "/billing/city", "Elsewhere"), (3, "/status", "cancelled")];
         for (number, pointer, value) in changes {
             let mut sold = order(number, "2026-12-17T05:00:00");
@@ -188,7 +188,7 @@ on_both_databases! {
 
     async fn only_woocommerce_response_proves_deletion(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00"), order(2, "2026-12-17T07:00:00")]);
         poll(&world).await;
         api.with(|api| (api.orders, api.unrouted) = (Vec::new(), "1001"));
@@ -199,7 +199,7 @@ on_both_databases! {
 
     async fn poll_recovers_lost_webhooks_without_duplicates(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         let names = ["01b", "02", "04a", "04b", "07", "08", "12c"];
         api.with(|api| {
             api.orders = names.map(|name| Capture::read(name).json()).into();
@@ -229,7 +229,7 @@ on_both_databases! {
 
     async fn more_changes_than_fit_a_page_are_all_found(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         // The first 150 were changed in one second, as by a click on many.
         let moment = |number| if number < 150 { "2026-12-17T07:00:00" } else { "2026-12-17T07:00:09" };
         api.with(|api| api.orders = (0..230).map(|number| order(number, moment(number))).collect());
@@ -245,13 +245,14 @@ on_both_databases! {
         // A slow shop has sixty pages of one moment.
         world.database().execute("UPDATE shops SET page_size = 5");
         api.with(|api| api.orders.extend((231..531).map(|number| order(number, "2026-12-17T07:00:20"))));
-        poll(&world).await;
+        world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
+        inbox(&world, &[SECRET, KEY]).poll_once().await.expect("the database works");
         assert_eq!(world.count("inbox_events"), 531);
     }
 
     async fn an_order_dated_in_the_future_or_listed_late_hides_no_other(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         let moments = ["2136-01-01T00:00:00", "2026-12-17T07:00:05", "2026-12-17T07:00:00", "2026-12-17T07:30:00"];
         for (number, moment) in moments.into_iter().enumerate() {
             api.with(|api| api.orders.push(order(number, moment)));
@@ -263,7 +264,7 @@ on_both_databases! {
 
     async fn repeated_page_does_not_block_other_shops(world: World) {
         let (api, other) = (Scripted::<Api>::start(), Scripted::<Api>::start());
-        connect(&world, &api).await;
+        connect(&world, &api);
         let url = format!("http://{}", other.address());
         let set = ["shop", "set", "--tenant", TENANT, "--channel", "woocommerce/cz", "--kind", "woocommerce"];
         let asked = ["--secret-env", SECRET.0, "--url", &url, "--api-key-env", KEY.0];
@@ -286,7 +287,7 @@ on_both_databases! {
 
     async fn a_failed_poll_is_reported_and_resumes_at_its_cursor(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         api.with(|api| api.orders = vec![Capture::read("01b").json()]);
         let desk = world.caller(TENANT, "anna", &["operations:read"]);
         // A rejected key is tried in the address, too.
@@ -315,7 +316,7 @@ on_both_databases! {
 
     async fn poll_detects_deleted_and_restored_orders(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         api.with(|api| api.orders = vec![order(0, "2026-12-17T07:00:00"), order(1, "2026-12-17T07:00:01")]);
         poll(&world).await;
         assert_eq!((orders(&world).len(), codes(&world)), (2, Vec::new()));
@@ -341,7 +342,7 @@ on_both_databases! {
 
     async fn an_order_in_the_trash_is_found_without_being_compared(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         api.with(|api| api.orders = vec![order(0, "2026-12-17T07:00:00"), order(1, "2026-12-17T07:00:01")]);
         poll(&world).await;
         world.database().execute("UPDATE orders SET created_at = '2020-01-01 00:00:00' WHERE external_order_id = '1000'");
@@ -352,7 +353,7 @@ on_both_databases! {
 
     async fn a_missing_api_key_shows_in_the_check_and_the_metrics(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         inbox(&world, &[SECRET]).poll_once().await.expect("the database works");
         let check = ["shop", "check", "--tenant", TENANT, "--channel", CHANNEL];
         let output = process::run(world.database().url(), &check, &[SECRET, KEY, FAST[0]]);
@@ -362,7 +363,7 @@ on_both_databases! {
 
     async fn first_day_applies_to_the_purchase_date(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         world.database().execute("UPDATE shops SET settings = '{\"since\":\"2026-12-24\"}', seen_until = '2026-12-24 00:00:00'");
         let mut late = Capture::read("22").json();
         late["date_modified_gmt"] = json!("2026-12-24T00:10:00");

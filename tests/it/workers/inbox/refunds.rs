@@ -28,7 +28,7 @@ pub(super) fn leave_to_operator(world: &World) {
 on_both_databases! {
     async fn a_refund_waits_for_its_lines_and_reaches_the_erp_once(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = poll::connect(&world, &api).await;
+        let shop = poll::connect(&world, &api);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         let of_piece = serde_json::from_str(include_str!("../../../payloads/woocommerce/05g_refund_by_rest.json")).expect("JSON");
@@ -59,7 +59,7 @@ on_both_databases! {
 
     async fn waiting_refunds_follow_the_first_response_and_polling_then_stops(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = poll::connect(&world, &api).await;
+        let shop = poll::connect(&world, &api);
         let refund = json!({"id": 99, "total": "-5", "date_created_gmt": "2026-12-18T10:00:00"});
         for id in 1..=46 {
             let sent = order("12c", json!({"id": id, "refunds": [refund]}));
@@ -84,7 +84,7 @@ on_both_databases! {
 
     async fn frequent_polls_keep_no_copies_of_an_order_that_waits(world: World) {
         let api = Scripted::<Api>::start();
-        poll::connect(&world, &api).await;
+        poll::connect(&world, &api);
         api.with(|api| (api.orders, api.hook_status) = (vec![Capture::read("05d").json()], "disabled"));
         for _ in 0..4 {
             poll(&world).await;
@@ -104,7 +104,7 @@ on_both_databases! {
 
     async fn a_shop_that_fails_to_list_its_webhooks_is_polled_again_soon(world: World) {
         let api = Scripted::<Api>::start();
-        poll::connect(&world, &api).await;
+        poll::connect(&world, &api);
         for (said, is_soon) in [(Action::Page(502), true), (Action::Page(404), false), (Action::Execute, false)] {
             api.script("/wp-json/wc/v3/webhooks", &[said]);
             poll(&world).await;
@@ -114,7 +114,7 @@ on_both_databases! {
 
     async fn every_order_that_waits_for_the_shop_is_fetched_eventually(world: World) {
         let api = Scripted::<Api>::start();
-        let woo = poll::connect(&world, &api).await;
+        let woo = poll::connect(&world, &api);
         for id in 1..=3 {
             api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &[Action::Page(503)]);
             woo.send_order(&order("12c", json!({"id": id, "refunds": [{"id": 99, "total": "-5"}]}))).await;
@@ -127,7 +127,7 @@ on_both_databases! {
     }
 
     async fn full_refund_before_completion_cancels_the_order(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         for (id, completed) in [(1, None), (2, Some("2026-12-17T06:28:27"))] {
             send(&world, &shop, &order("12c", json!({"id": id, "date_paid_gmt": null}))).await;
             let refunds = json!([{"id": 9, "total": "-12.50"}, {"id": 8, "total": "-0.00"}]);
@@ -144,7 +144,7 @@ on_both_databases! {
     }
 
     async fn shipping_after_a_full_refund_is_an_issue_and_a_return_is_not(world: World) {
-        let (shop, warehouse) = (Woo::connect(&world, &[]).await, world.caller(TENANT, "warehouse", &["shipments:write"]));
+        let (shop, warehouse) = (Woo::connect(&world), world.caller(TENANT, "warehouse", &["shipments:write"]));
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         let refunded = |id: u8| order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": null, "refunds": [{"id": 9, "total": "-12.50"}]}));
@@ -163,7 +163,7 @@ on_both_databases! {
 
     async fn a_recent_full_refund_cancels_an_old_order_and_an_old_one_does_not(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = poll::connect(&world, &api).await;
+        let shop = poll::connect(&world, &api);
         let (inbox, today) = (inbox(&world, &[SECRET, poll::KEY]), crate::workers::retention::connect(world.database()).now().expect("it has a clock"));
         for (id, refunded_at) in [(1, today.format("%FT%T").to_string()), (2, "1902-01-02T00:00:00".to_owned())] {
             shop.send_order(&order("12c", json!({"id": id, "date_paid_gmt": null}))).await;
@@ -180,7 +180,7 @@ on_both_databases! {
 
     async fn a_transfer_is_not_reduced_by_a_later_refund_in_the_same_snapshot(world: World) {
         let api = Scripted::<Api>::start();
-        poll::connect(&world, &api).await;
+        poll::connect(&world, &api);
         let refund = json!({"id": 9, "total": "-5", "date_created_gmt": "2026-12-18T10:00:00"});
         let sent = order("12c", json!({"payment_method": "bacs", "refunds": [refund]}));
         api.with(|api| (api.orders, api.refunds) = (vec![sent], vec![refund]));
@@ -191,7 +191,7 @@ on_both_databases! {
     }
 
     async fn a_transfer_is_not_reduced_by_a_refund_in_the_same_backlog(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         shop.send_order(&order("12c", json!({"payment_method": "bacs"}))).await;
         let refunded = json!({"payment_method": "bacs", "date_modified_gmt": "2026-12-18T10:00:00", "refunds": [{"id": 9, "total": "-5"}]});
         send(&world, &shop, &order("12c", refunded)).await;
@@ -200,7 +200,7 @@ on_both_databases! {
 
     async fn overtaken_payment_issue_survives_the_next_event(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = poll::connect(&world, &api).await;
+        let shop = poll::connect(&world, &api);
         shop.send_order(&order("12c", json!({"payment_method": "bacs", "date_paid_gmt": null}))).await;
         poll(&world).await;
         let refund = json!({"id": 9, "total": "-12.50", "date_created_gmt": "2026-12-18T10:00:00"});
@@ -214,7 +214,7 @@ on_both_databases! {
     }
 
     async fn a_refund_that_cannot_be_sent_is_an_issue_while_its_cause_lasts(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let refund = |id: u32, total: &str| json!({"id": id, "total": total});
         let check = async |refunds: Value, expected: &[&str]| {
             send(&world, &shop, &order("12c", json!({"refunds": refunds}))).await;

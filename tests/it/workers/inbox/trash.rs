@@ -23,7 +23,7 @@ fn whole_refund() -> Value {
 
 /// Order 1001 is paid here, and the shop has it like this.
 async fn sold(world: &World, api: &Scripted<Api>, in_shop: Value) -> Woo {
-    let shop = connect(world, api).await;
+    let shop = connect(world, api);
     shop.send_order(&at(7, "processing", true)).await;
     work(world, &inbox(world, &[])).await;
     api.with(|api| api.orders = vec![in_shop]);
@@ -34,7 +34,7 @@ async fn sold(world: &World, api: &Scripted<Api>, in_shop: Value) -> Woo {
 on_both_databases! {
     async fn an_unknown_order_is_an_issue_if_it_was_purchased(world: World) {
         let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
+        let shop = connect(&world, &api);
         let all = [(1001, "on-hold"), (1002, "pending"), (1003, "refunded"), (1004, "cancelled")];
         api.with(|api| api.orders = all.map(|(id, former)| trashed(id, former)).into());
         poll(&world).await;
@@ -46,7 +46,7 @@ on_both_databases! {
 
     async fn trash_is_polled_behind_the_cursor(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        connect(&world, &api);
         world.database().execute("UPDATE shops SET seen_until = '2026-12-19 06:00:00'");
         api.with(|api| api.orders = vec![trashed(1001, "processing")]);
         poll(&world).await;

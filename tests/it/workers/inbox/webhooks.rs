@@ -6,7 +6,7 @@ use order_service::db::Pool;
 use order_service::store::shop;
 use serde_json::json;
 
-use super::poll::{Api, connect, is_polled_soon};
+use super::poll::{Api, KEY, connect, is_polled_soon};
 use crate::workers::relay::plans::assert_by_index;
 use crate::workers::retention::plans::{PLAN_OF, statements_of};
 use support::database::Dialect;
@@ -19,7 +19,7 @@ use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
     async fn signed_webhook_is_stored_verbatim(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let capture = Capture::read("01b");
         shop.try_send(&capture).await.expect(200);
         let kept = world.rows("SELECT tenant_id, channel, external_order_id, topic, source, body FROM inbox_events WHERE due_at IS NOT NULL");
@@ -31,7 +31,7 @@ on_both_databases! {
     }
 
     async fn a_webhook_of_a_copy_of_the_shop_only_triggers_a_poll(world: World) {
-        let shop = connect(&world, &Scripted::<Api>::start()).await;
+        let shop = connect(&world, &Scripted::<Api>::start());
         world.database().execute("UPDATE shops SET next_look_at = '2999-01-01 00:00:00'");
         let mut cancel = Capture::signed("order.updated", &Capture::read("05e").json());
         cancel.headers.push(("X-WC-Webhook-Source".to_owned(), "https://staging.shop.example/".to_owned()));
@@ -54,29 +54,29 @@ on_both_databases! {
     }
 
     async fn shop_set_clears_errors_of_old_settings(world: World) {
-        Woo::connect(&world, &[]).await;
+        Woo::connect(&world);
         world.database().execute("UPDATE shops SET webhook_fault = 'no variable', catch_up_fault = 'no answer'");
-        Woo::connect(&world, &[]).await;
+        Woo::set_by_cli(&world, &[], &[]);
         assert_eq!(world.count("shops WHERE webhook_fault IS NOT NULL AND catch_up_fault IS NULL"), 1, "no poll would find it again");
-        connect(&world, &Scripted::<Api>::start()).await;
+        Woo::set_by_cli(&world, &["--url", "https://shop.example", "--api-key-env", KEY.0], &[KEY]);
         assert_eq!(world.count("shops WHERE webhook_fault IS NULL"), 1);
     }
 
     async fn sanitised_body_does_not_grow(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         shop.try_send(&Capture::signed_bytes("coupon.created", [0, 0xff].repeat(400_000))).await.expect(200);
         assert_eq!(world.rows("SELECT octet_length(body) AS bytes FROM inbox_events"), [json!({"bytes": 800_000})]);
     }
 
     async fn a_ping_gets_200_and_stores_nothing(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
+        let shop = Woo::connect(&world);
         let before = world.database().everything();
         let answer = shop.try_send(&Capture::read("00")).await.expect(200);
         assert_eq!((answer.text().as_str(), world.database().everything()), ("", before));
     }
 
     async fn an_unsigned_webhook_is_rejected_and_stores_nothing(world: World) {
-        let mut shop = Woo::connect(&world, &[]).await;
+        let mut shop = Woo::connect(&world);
         let before = world.database().everything();
         let good = Capture::read("01b");
         let signed = |signature: &str| {
@@ -103,7 +103,7 @@ on_both_databases! {
     }
 
     async fn an_unknown_path_costs_one_index_lookup(world: World) {
-        Woo::connect(&world, &[]).await;
+        Woo::connect(&world);
         if matches!(world.dialect(), Dialect::Postgres) {
             world.database().execute(&format!("{PLAN_OF}; SET enable_seqscan = off"));
         }
@@ -115,8 +115,8 @@ on_both_databases! {
     }
 
     async fn shop_keeps_its_webhook_url_and_hides_its_secret(world: World) {
-        let path = Woo::connect(&world, &[]).await.path;
-        let shop = Woo::connect(&world, &[]).await;
+        let path = Woo::set_by_cli(&world, &[], &[]).path;
+        let shop = Woo::set_by_cli(&world, &[], &[]);
         assert_eq!(shop.path, path);
         let place = ["--tenant", TENANT, "--channel", CHANNEL];
         let run = |arguments: &[&str]| {

@@ -45,7 +45,7 @@ struct Sold<'a> {
 
 impl<'a> Sold<'a> {
     async fn by_a_shop_with(world: &'a World, lists: &[&'static str], is_paid: bool) -> Self {
-        let (webhooks, shop) = (Woo::connect(world, &[]).await, Scripted::<woocommerce::Woocommerce>::start());
+        let (webhooks, shop) = (Woo::connect(world), Scripted::<woocommerce::Woocommerce>::start());
         connect_sandbox(world, TENANT);
         tell(world, CHANNEL, &["woocommerce", "--url", &format!("http://{}", shop.address()), "--secret-env", KEY.0]);
         let mut order = Capture::read("05a").json();

@@ -128,8 +128,10 @@ on_both_databases! {
         eventually(LIMIT, "a sweep", async || (world.count("claims") == 0).then_some(())).await;
     }
 
-    async fn a_failed_sweep_is_counted_and_resumed(world: World) {
-        world.restart(&[("ORDERS_CLEANER_INTERVAL", "100ms"), ("ORDERS_METRICS_BIND", "127.0.0.1:0")]).await;
+    async fn a_failed_sweep_is_counted_and_resumed(
+        world: World,
+        settings = &[("ORDERS_CLEANER_INTERVAL", "100ms"), ("ORDERS_METRICS_BIND", "127.0.0.1:0")],
+    ) {
         world.shop();
         world.database().execute("ALTER TABLE outbox RENAME TO away");
         seed(world.database(), "old", 3, -DAY, -60);

@@ -96,8 +96,10 @@ on_both_databases! {
         assert_whole(world.database());
     }
 
-    async fn commands_succeed_during_cleanup(world: World) {
-        world.restart(&[("ORDERS_CLEANER_INTERVAL", "100ms")]).await;
+    async fn commands_succeed_during_cleanup(
+        world: World,
+        settings = &[("ORDERS_CLEANER_INTERVAL", "100ms")],
+    ) {
         let shop = shop_without_erp(&world);
         seed(world.database(), "spent", 1_000, -60, DAY);
         seed(world.database(), "old", 1_000, -DAY, -60);

@@ -116,7 +116,7 @@ on_both_databases! {
     }
 
     async fn a_custom_erp_feeds_the_shop(world: World) {
-        let (fixture, erp, client) = (Fixture::new(&world, 0, 0).await, FakeErp::start(), erp_client(&world));
+        let (fixture, erp, client) = (Fixture::new(&world, 0, 0), FakeErp::start(), erp_client(&world));
         relay::connect(&world, TENANT, &erp, "lookup");
         report(&client, "ABC", 10, NOW).await.expect(201);
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 10));
@@ -129,7 +129,7 @@ on_both_databases! {
     }
 
     async fn a_sync_without_a_shop_only_reads_the_erp(world: World) {
-        let fixture = Fixture::new(&world, 0, 7).await;
+        let fixture = Fixture::new(&world, 0, 7);
         fixture.cli(&["disable"]);
         stock_syncs::enable(&mut open(&world), TENANT, "", 0).expect("the tenant exists");
         fixture.round().await;

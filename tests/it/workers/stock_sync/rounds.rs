@@ -37,7 +37,7 @@ fn gauge(world: &World, name: &str) -> Option<i64> {
 
 on_both_databases! {
     async fn a_pause_of_the_sync_or_of_either_end_stops_the_rounds(world: World) {
-        let fixture = Fixture::new(&world, 0, 30).await;
+        let fixture = Fixture::new(&world, 0, 30);
         let operator = crate::desk::repairs::Operator::new(&world).await;
         let channel = support::woocommerce::CHANNEL;
         for connection in [&format!("stock:{channel}"), &format!("import:{channel}"), "erp"] {
@@ -53,7 +53,7 @@ on_both_databases! {
 
     async fn sixty_buyers_compete_for_forty_pieces(world: World) {
         // Ten of the pieces arrive later, so that the rounds have something to raise.
-        let fixture = Fixture::new(&world, 0, 30).await;
+        let fixture = Fixture::new(&world, 0, 30);
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 30));
         let (mut received, mut late, mut failed_rounds) = (30, Vec::<Value>::new(), 0);
         let sold = || fixture.store.with(|store| i64::try_from(store.orders.len()).expect("it is small"));
@@ -97,7 +97,7 @@ on_both_databases! {
     }
 
     async fn a_lost_response_is_not_repeated_and_delays_the_next_round(world: World) {
-        let fixture = Fixture::new(&world, 3, 10).await;
+        let fixture = Fixture::new(&world, 3, 10);
         let enabled_at = "UPDATE stock_syncs SET enabled_at = '2001-09-09 01:46:40'";
         world.database().execute(enabled_at);
         fixture.store.script(WRITE, &[Action::ExecuteThenCut]);
@@ -113,7 +113,7 @@ on_both_databases! {
     }
 
     async fn what_the_shop_does_during_a_round_errs_low(world: World) {
-        let fixture = Fixture::new(&world, 5, 10).await;
+        let fixture = Fixture::new(&world, 5, 10);
         fixture.store.with(|store| store.meanwhile = Some(|store| drop(store.sell())));
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 8));
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9));
@@ -122,7 +122,7 @@ on_both_databases! {
     }
 
     async fn a_sale_that_the_erp_lacks_is_not_put_back(world: World) {
-        let fixture = Fixture::new(&world, 10, 10).await;
+        let fixture = Fixture::new(&world, 10, 10);
         fixture.store.with(Store::sell);
         fixture.store.script(ORDERS, &[Action::Cut]);
         assert!(fixture.round().await.is_some_and(|error| error.contains("only lowered")));
@@ -147,7 +147,7 @@ on_both_databases! {
     }
 
     async fn the_orders_of_other_channels_and_reservations_lower_the_shop(world: World) {
-        let fixture = Fixture::new(&world, 10, 10).await;
+        let fixture = Fixture::new(&world, 10, 10);
         fixture.cli(&["enable", "--buffer", "1"]);
         relay::create(&world.shop(), "1").await;
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 7));
@@ -162,7 +162,7 @@ on_both_databases! {
     }
 
     async fn an_unknown_figure_writes_nothing_and_a_bad_product_blocks_no_other(world: World) {
-        let fixture = Fixture::new(&world, 0, 5).await;
+        let fixture = Fixture::new(&world, 0, 5);
         fixture.store.with(|store| {
             store.add(2, "LOCKED", 1);
             store.add(3, "MISSING", 1);
@@ -186,7 +186,7 @@ on_both_databases! {
     }
 
     async fn a_large_catalogue_is_paged_and_survives_a_product_that_crashes_the_shop(world: World) {
-        let fixture = Fixture::new(&world, 0, 5).await;
+        let fixture = Fixture::new(&world, 0, 5);
         for id in 2..=600 {
             fixture.store.with(|store| store.add(id, &format!("S{id}"), 0));
             fixture.erp.with(|erp| erp.on_hand.insert(format!("S{id}"), 5));
@@ -205,7 +205,7 @@ on_both_databases! {
     }
 
     async fn variations_and_mapped_skus_are_previewed_and_synced(world: World) {
-        let fixture = Fixture::new(&world, 5, 5).await;
+        let fixture = Fixture::new(&world, 5, 5);
         world.database().execute(r##"UPDATE shops SET settings = '{"skus":{"old":"NEW","#12":"L"}}'"##);
         fixture.store.with(|store| {
             store.add(2, "old", 1);
@@ -233,7 +233,7 @@ on_both_databases! {
     }
 
     async fn only_the_holder_of_the_lease_writes(world: World) {
-        let (fixture, other) = (Fixture::new(&world, 3, 10).await, syncer(&world));
+        let (fixture, other) = (Fixture::new(&world, 3, 10), syncer(&world));
         // The fake responds to nothing while it waits, so a second round would not end.
         interrupted_round(&fixture, async { other.run_once().await.expect("the database works") }).await;
         assert_eq!((fixture.quantity(1), fixture.store.requests(WRITE)), (10, 1));
