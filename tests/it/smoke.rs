@@ -15,7 +15,7 @@ use support::database::{Database, Dialect};
 use support::http::Caller;
 use support::process;
 use support::wait::until;
-use support::world::{World, on_both_databases, prove};
+use support::world::{World, on_either_database, prove};
 
 const SOON: Duration = Duration::from_mins(3);
 
@@ -28,7 +28,7 @@ fn exists(process_id: u32) -> bool {
     process::signal("-0", process_id)
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_database_shows_its_rows_in_one_form(world: World) {
         let database = Database::empty(world.dialect());
         database.execute("CREATE TABLE marks (id TEXT PRIMARY KEY, number BIGINT, remark TEXT)");

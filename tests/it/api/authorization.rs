@@ -10,7 +10,7 @@ use support::http::Caller;
 use support::orders::{Tally, smallest};
 use support::settings::config;
 use support::wait::caches_expire;
-use support::world::{CLIENT, TENANT, World, on_both_databases};
+use support::world::{CLIENT, TENANT, World, on_either_database};
 
 /// Gives every API key of the usual client these scopes, as an operator does who changes a right.
 async fn grant(world: &World, scopes: &str) {
@@ -28,7 +28,7 @@ pub fn revoke(database: &Database, caller: &Caller) {
     api_key::revoke(&mut db, &key.key_id).expect("a valid key can be revoked");
 }
 
-on_both_databases! {
+on_either_database! {
     async fn another_tenant_gets_an_order_of_its_own(world: World) {
         let (one, two) = (world.shop(), world.caller("other", CLIENT, &["orders:write", "orders:read"]));
         let first = one.post("/v1/orders", "one", &smallest()).await.expect(201);

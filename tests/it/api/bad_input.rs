@@ -7,7 +7,7 @@ use support::head::Head;
 use support::http::Caller;
 use support::orders::{Tally, smallest, with};
 use support::raw::{RawConnection, RawResponse};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 #[path = "../../fuzz/readers.rs"]
 mod readers;
@@ -91,7 +91,7 @@ fn the_parsers_handle_every_payload() {
     }
 }
 
-on_both_databases! {
+on_either_database! {
     async fn invalid_json_is_rejected_and_leaves_the_key_free(world: World) {
         let shop = world.shop();
         for (name, body) in malformed_bodies() {

@@ -23,7 +23,7 @@ use support::database::Dialect;
 use support::http::{Caller, Response, send};
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::caches_expire;
-use support::world::{CLIENT, World, on_both_databases};
+use support::world::{CLIENT, World, on_either_database};
 use triggers::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};
 
 /// A single connection, which one blocked request exhausts, and limits that a test can reach.
@@ -37,7 +37,7 @@ const NARROW: &[(&str, &str)] = &[
 /// Enough sequential requests to exceed a rate limit of one per second.
 const CROWD: usize = 30;
 
-on_both_databases! {
+on_either_database! {
     async fn every_documented_error_can_be_provoked(world: World, settings = NARROW) {
         let document = world.anonymous().get("/openapi.json").await.expect(200).json();
         let mut walk = Walk { client: client(&world), ledger: Ledger::of(&document), world };

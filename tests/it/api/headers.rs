@@ -8,7 +8,7 @@ use support::head::Head;
 use support::http::{Caller, send};
 use support::orders::{Tally, smallest};
 use support::raw::{RawConnection, RawResponse};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// Sends the smallest order with these header lines beside the usual ones.
 fn post(caller: &Caller, world: &World, lines: &[&[u8]]) -> RawResponse {
@@ -24,7 +24,7 @@ fn problem(answer: &RawResponse) -> Value {
     serde_json::from_slice(&answer.body).expect("a problem is JSON")
 }
 
-on_both_databases! {
+on_either_database! {
     async fn an_invalid_key_is_rejected_and_claims_nothing(world: World) {
         let shop = world.shop();
         let long = [b"Idempotency-Key: ".as_slice(), &[b'k'; 256]].concat();

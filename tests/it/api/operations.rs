@@ -10,7 +10,7 @@ use support::http::{Caller, send};
 use support::orders::smallest;
 use support::relay::shop_without_erp;
 use support::wait::eventually;
-use support::world::{CLIENT, TENANT, World, on_both_databases};
+use support::world::{CLIENT, TENANT, World, on_either_database};
 
 /// How long a busy machine may take to tell of a change.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -35,7 +35,7 @@ async fn list(caller: &Caller, query: &str) -> Vec<String> {
     paths(&caller.get(&format!("/v1/operations?{query}")).await.expect(200).json())
 }
 
-on_both_databases! {
+on_either_database! {
     async fn clients_see_their_own_operations_and_operators_see_all(world: World) {
         let shop = world.shop();
         let connector = world.caller(TENANT, "connector", &["orders:write"]);

@@ -9,7 +9,7 @@ use support::head::Head;
 use support::http::send;
 use support::orders::{Tally, smallest};
 use support::raw::RawConnection;
-use support::world::{CLIENT, TENANT, World, on_both_databases};
+use support::world::{CLIENT, TENANT, World, on_either_database};
 
 /// The faults in the order of the contract, each with its status and code. A request has all from
 /// one of them on.
@@ -23,7 +23,7 @@ const FAULTS: &[(u16, &str)] = &[
     (409, "IdempotencyKeyConflict"),
 ];
 
-on_both_databases! {
+on_either_database! {
     async fn the_first_of_several_errors_is_returned(world: World) {
         let (shop, reader) = (world.shop(), world.caller(TENANT, CLIENT, &["orders:read"]));
         shop.post("/v1/orders", "done", &smallest()).await.expect(201);

@@ -8,7 +8,7 @@ use support::database::Database;
 use support::http::{Caller, send};
 use support::orders::with;
 use support::process::{self, Process};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// What must be in no line, beside the API key.
 const PRIVATE: &[&str] = &["s3cret", "ann@shop.example", "cus_private", "Novák"];
@@ -38,7 +38,7 @@ fn trace(number: usize) -> (String, String) {
     (format!("00-{id}-00f067aa0ba902b7-01"), id)
 }
 
-on_both_databases! {
+on_either_database! {
     async fn each_request_has_one_line_without_a_body_or_a_secret(world: World) {
         // The most talkative level, of our own code and of everything below it.
         let (database, process, shop) = service(&world, &[("RUST_LOG", "debug")]);

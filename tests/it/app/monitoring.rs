@@ -15,7 +15,7 @@ use support::http::Caller;
 use support::process::Process;
 use support::relay::{self, FAST, ManualRelay, SECRET, create, operation, shop_with};
 use support::wait::eventually;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const SOON: Duration = Duration::from_mins(3);
 
@@ -32,7 +32,7 @@ fn value(page: &str, series: &str) -> Option<i64> {
     Some(line.parse().expect("it is a whole number"))
 }
 
-on_both_databases! {
+on_either_database! {
     async fn rejected_erp_credentials_trigger_an_alert(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");

@@ -15,7 +15,7 @@ use support::http::send;
 use support::orders::smallest;
 use support::process::Process;
 use support::relay::{FAST, SECRET, shop_with};
-use support::world::{World, on_both_databases, on_postgres};
+use support::world::{World, on_either_database, on_postgres};
 
 /// An OTLP receiver.
 struct Receiver {
@@ -52,7 +52,7 @@ async fn stop(process: Process) -> String {
     log
 }
 
-on_both_databases! {
+on_either_database! {
     async fn one_trace_leads_from_the_request_to_each_attempt_of_another_process(world: World) {
         let (receiver, erp) = (Receiver::start(), FakeErp::start());
         let otlp = ("OTEL_EXPORTER_OTLP_ENDPOINT", receiver.url.as_str());

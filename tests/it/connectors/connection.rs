@@ -16,7 +16,7 @@ use support::relay::{
 };
 use support::tls::Identity;
 use support::wait::eventually;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const SOON: Duration = Duration::from_mins(3);
 
@@ -44,7 +44,7 @@ async fn is_well(world: &World, shop: &Caller, operation_id: &str) {
     assert_eq!(connection, [json!({"failures": 0, "paused_until": null, "pause_reason": null})]);
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_closed_pipe_changes_neither_the_effect_nor_the_exit_code(world: World) {
         support::relay::shop_without_erp(&world);
         let run = |arguments: &[&str]| process::run_into_closed_pipe(world.database().url(), arguments).code();

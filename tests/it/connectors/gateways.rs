@@ -13,7 +13,7 @@ use support::odoo::{self, FakeOdoo};
 use support::process;
 use support::relay::{SECRET, remote};
 use support::tryton::{self, FakeTryton};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 fn connection(kind: &str, url: &str) -> Connection {
     remote("acme", Destination::Erp, kind, url)
@@ -221,7 +221,7 @@ fn cli_help_lists_gateway_options_and_defaults() {
     );
 }
 
-on_both_databases! {
+on_either_database! {
     async fn cli_manages_a_connection_without_exposing_its_secret(world: World) {
         let erp = FakeErp::start();
         world.shop();

@@ -15,7 +15,7 @@ use support::odoo::{FakeOdoo, OPTIONS};
 use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, operation, order, outcomes, set};
 use support::scripted::Action;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 fn connection(odoo: &FakeOdoo, options: &str) -> Connection {
     sales::connection("odoo", &odoo.url(), options)
@@ -343,7 +343,7 @@ async fn unmappable_line_is_rejected_without_side_effects() {
     assert_eq!(odoo.with(|odoo| (odoo.orders.len(), odoo.partners.len())), (1, 1));
 }
 
-on_both_databases! {
+on_either_database! {
     async fn lost_response_and_database_outage_create_one_sale(world: World) {
         let odoo = FakeOdoo::start();
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read"]);

@@ -12,7 +12,7 @@ use support::erp::{FakeErp, Request, Step, http_response, read};
 use support::relay::{
     ManualRelay, create, end_settle_window, make_due, operation, order, outcomes, remote, set, shop_with,
 };
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const WINDOW_IS_OVER: (&str, &str) = ("ORDERS_ERP_SETTLE", "0s");
 
@@ -30,7 +30,7 @@ fn cache(answers: Vec<(u16, &'static str, &'static str)>) -> (String, JoinHandle
     (url, std::thread::spawn(move || answers.into_iter().map(serve).collect()))
 }
 
-on_both_databases! {
+on_either_database! {
     async fn cache_503_and_stale_404_are_inconclusive(world: World) {
         let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[WINDOW_IS_OVER]));
         let (forced, late) = ("age: 3600\r\ncache-control: no-store\r\n", "age: 3600\r\n");

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use support::http::Caller;
 use support::relay::{ManualRelay, connect_sandbox, end_settle_window, operation, order, outcomes};
 use support::wait::eventually;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const SOON: std::time::Duration = std::time::Duration::from_mins(3);
 
@@ -24,7 +24,7 @@ async fn end_of(shop: &Caller, fault: Option<&str>) -> (Value, Value) {
     (done.await, order(shop, order_id.as_str().expect("an id")).await)
 }
 
-on_both_databases! {
+on_either_database! {
     async fn each_injected_fault_is_observable(
         world: World,
         settings = &[("ORDERS_RELAY", "on"), ("ORDERS_RELAY_INTERVAL", "10ms"), ("ORDERS_RETRY_BASE", "1ms")],

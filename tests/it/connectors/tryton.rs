@@ -13,7 +13,7 @@ use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, make_due, operation, order, outcomes, set};
 use support::scripted::Action;
 use support::tryton::{FakeTryton, OPTIONS};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 fn connection(tryton: &FakeTryton, options: &str) -> Connection {
     sales::connection("tryton", &tryton.url(), options)
@@ -309,7 +309,7 @@ fn age(world: &World) -> Value {
     serde_json::from_str::<Value>(&payload).expect("a message is JSON")["order"].clone()
 }
 
-on_both_databases! {
+on_either_database! {
     async fn order_stored_under_older_rules_is_still_usable(world: World) {
         let tryton = FakeTryton::start();
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "messages:write"]);

@@ -14,7 +14,7 @@ use support::proxy::{Mode, Proxy};
 use support::relay::{ManualRelay, connect, create, shop_with};
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
-use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
+use support::world::{CLIENT, TENANT, World, on_either_database, on_postgres};
 
 pub mod repairs;
 
@@ -59,7 +59,7 @@ async fn status(browser: &Caller, cookie: &str) -> u16 {
     desk_request(browser, Method::GET, "/desk/stuck", cookie, &[]).await.status.as_u16()
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_session_ends_on_expiry_sign_out_or_key_revocation(world: World) {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         assert_eq!(status(&browser, &cookie).await, 200);

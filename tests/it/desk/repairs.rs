@@ -8,7 +8,7 @@ use support::erp::{FakeErp, Step};
 use support::http::{Caller, Response};
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::relay::{FAST, ManualRelay, SECRET, create, end_settle_window, order, remote, set, shop_with};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 use order_service::store::connection::{Connection, Destination};
 
@@ -68,7 +68,7 @@ fn decisions(world: &World) -> Vec<String> {
     rows.iter().map(|row| row["decision"].as_str().expect("text").to_owned()).collect()
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {
         world.restart(&[FAST[0], SECRET]).await;
         let (odoo, shop, relay) = (FakeOdoo::start(), world.shop(), ManualRelay::new(&world, &[]));

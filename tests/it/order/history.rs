@@ -9,7 +9,7 @@ use support::http::Caller;
 use support::orders::{smallest, with};
 use support::relay::{ManualRelay, connect};
 use support::smtp::{FakeSmtp, connect_mail};
-use support::world::{CLIENT, TENANT, World, on_both_databases};
+use support::world::{CLIENT, TENANT, World, on_either_database};
 
 /// A shop that may do everything but decide, and a person who decides.
 fn shop_and_person(world: &World) -> (Caller, Caller) {
@@ -37,7 +37,7 @@ async fn history(caller: &Caller, order: &str) -> Vec<Value> {
     events.clone()
 }
 
-on_both_databases! {
+on_either_database! {
     async fn every_event_is_listed_once_with_its_client_and_reason(world: World) {
         let (erp, server, relay) = (FakeErp::start(), FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let (shop, anna) = shop_and_person(&world);

@@ -7,7 +7,7 @@ use crate::issues::list;
 use support::erp::{FakeErp, Step};
 use support::http::{Caller, Response, send};
 use support::relay::{ManualRelay, create, operation, order, shop_with};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// An order that the ERP rejected, with a payment that waits for it: the order, its operation, and
 /// that of the payment.
@@ -35,7 +35,7 @@ async fn decide(shop: &Caller, operation_id: &str, what: &str, body: Value) -> R
     shop.post(&format!("/v1/operations/{operation_id}/{what}"), &format!("{what}-{operation_id}"), &body).await
 }
 
-on_both_databases! {
+on_either_database! {
     async fn put_reexports_rejected_order(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, rejected, payment) = rejected(&world, &erp, &relay).await;

@@ -11,7 +11,7 @@ use support::http::Caller;
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::process;
 use support::relay::{ManualRelay, poll_erps, relay_config, remote, set};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
     let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read", "operations:manage"]);
@@ -75,7 +75,7 @@ async fn poll(world: &World, odoo: &FakeOdoo, sales: &[Value]) -> Vec<Value> {
     world.rows("SELECT document FROM shipments ORDER BY external_shipment_id").iter().map(brief).collect()
 }
 
-on_both_databases! {
+on_either_database! {
     async fn each_parcel_becomes_one_shipment_with_order_lines(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;

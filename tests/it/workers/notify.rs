@@ -11,7 +11,7 @@ use support::erp::{FakeErp, Request, Step, http_response};
 use support::relay::{ManualRelay, connect, connect_to, create, relay_config, shop_with};
 use support::scripted::{Action, Behaviour, Scripted};
 use support::smtp::{FakeSmtp, connect_mail};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const HOOK: &str = "ORDERS_SECRET_SLACK";
 
@@ -56,7 +56,7 @@ async fn check_later(world: &World, notifier: &Notifier) {
     notifier.run_once().await.expect("the database works");
 }
 
-on_both_databases! {
+on_either_database! {
     async fn an_outage_is_one_mail_and_its_end_another(world: World) {
         let (erp, smtp, relay) = (FakeErp::start(), FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");

@@ -17,7 +17,7 @@ use support::process;
 use support::relay::{
     FAST, ManualRelay, SECRET, connect, connect_sandbox, create, make_due, operation, order, relay_config, shop_with,
 };
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const WINDOW_IS_OVER: &[(&str, &str)] = &[("ORDERS_ERP_SETTLE", "0s")];
 
@@ -123,7 +123,7 @@ async fn a_thousand_orders(world: &World) {
         .execute("DELETE FROM outbox; UPDATE orders SET status = 'cancelled' WHERE external_order_id = 'model'");
 }
 
-on_both_databases! {
+on_either_database! {
     async fn lost_order_is_reported_and_resent_once(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, WINDOW_IS_OVER));
         let shop = shop_with(&world, &erp, "lookup");

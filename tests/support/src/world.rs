@@ -53,6 +53,18 @@ macro_rules! on_both_databases {
 }
 pub use on_both_databases;
 
+/// Like [`on_both_databases`], for tests whose subject is neither SQL nor locking.
+///
+/// Generates `<name>::sqlite` and `<name>::postgres_in_matrix`. `make test` skips the second, which
+/// is slower, unless it is given `MATRIX=1`.
+#[macro_export]
+macro_rules! on_either_database {
+    ($($(#[$attribute:meta])* async fn $name:ident $parameters:tt $body:block)+) => {$(
+        $crate::test_module! { [sqlite: Sqlite, postgres_in_matrix: Postgres] $(#[$attribute])* $name $parameters $body }
+    )+};
+}
+pub use on_either_database;
+
 /// Generates only `<name>::postgres`, for tests that need row locks or several processes.
 #[macro_export]
 macro_rules! on_postgres {

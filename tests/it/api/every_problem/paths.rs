@@ -10,7 +10,7 @@ use super::declared::Operation;
 use super::ledger::Ledger;
 use crate::commands::every_command::client;
 use support::http::send;
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// Every method of HTTP that asks for something (RFC 9110, section 9.3, and RFC 5789). OPTIONS is a
 /// question of browsers.
@@ -29,7 +29,7 @@ fn methods_by_path(operations: &[Operation]) -> BTreeMap<&str, BTreeSet<&str>> {
     methods
 }
 
-on_both_databases! {
+on_either_database! {
     async fn an_unsupported_method_gets_405_with_allow(world: World) {
         let document = world.anonymous().get("/openapi.json").await.expect(200).json();
         let (operations, ledger, client) = (Operation::all(&document), Ledger::of(&document), client(&world));

@@ -11,7 +11,7 @@ use support::http::Caller;
 use support::relay::{self, ManualRelay, connect_sandbox, remote, set};
 use support::scripted::Scripted;
 use support::woocommerce::{CHANNEL, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 /// Sends an order twice, as if the first response was lost, and lets the inbox and the relay
 /// finish.
@@ -66,7 +66,7 @@ fn with_refund(mut order: Value, amount: &str) -> Value {
     order
 }
 
-on_both_databases! {
+on_either_database! {
     async fn cancel_reopen_cancel_has_a_key_for_each_step(world: World) {
         let shop = Woo::connect(&world);
         connect_sandbox(&world, TENANT);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::orders;
 use support::woocommerce::{Capture, Woo, inbox, work};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 const CAPTURES: [&str; 21] = [
     "01a", "01b", "02", "04a", "04b", "05a", "05b", "05c", "05d", "05e", "05f", "07", "08", "10", "12a", "12c", "20",
@@ -16,7 +16,7 @@ const CAPTURES: [&str; 21] = [
 /// How often everything is sent anew, in another order.
 const ROUNDS: u64 = 4;
 
-on_both_databases! {
+on_either_database! {
     async fn any_order_of_webhooks_ends_in_the_same_orders(world: World) {
         let seed = fastrand::u64(..);
         println!("seed {seed}");

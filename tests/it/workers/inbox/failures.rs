@@ -13,7 +13,7 @@ use support::orders::smallest;
 use support::relay::{create, shop_with};
 use support::scripted::Scripted;
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 /// A shop with one paid order, and a database that rejects a second payment, as after a bad
 /// migration.
@@ -69,7 +69,7 @@ async fn correct(world: &World) {
     send(put.header("If-Match", "*").header("Idempotency-Key", "fix").json(&corrected)).await.expect(200);
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_retried_event_undoes_no_correction(world: World) {
         let shop = with_failing_payments(&world).await;
         send_paid(&world, &shop, 8, "Here").await;

@@ -9,9 +9,9 @@ use support::process;
 use support::relay::FAST;
 use support::scripted::Scripted;
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
-on_both_databases! {
+on_either_database! {
     async fn a_new_purchase_dated_before_the_first_day_is_an_issue(world: World) {
         let (shop, at) = (Woo::set_by_cli(&world, &["--from", "2020-03-11"], &[]), "2002-01-01T00:00:00");
         let dated = |id: u32, status: &str, modified: &str| {

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use regex::Regex;
 
 use support::woocommerce::{Capture, Woo, inbox, work};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 const GOLDEN: &str = include_str!("golden.txt");
 
@@ -42,7 +42,7 @@ async fn replay(world: &World, title: &str) {
     assert_eq!(actual, expected);
 }
 
-on_both_databases! {
+on_either_database! {
     async fn in_order(world: World) {
         replay(&world, "in order").await;
     }

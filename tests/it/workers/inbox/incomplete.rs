@@ -7,7 +7,7 @@ use super::poll::{Api, KEY, connect, poll};
 use super::{codes, has, orders, retry_all};
 use support::scripted::Scripted;
 use support::woocommerce::{SECRET, inbox, work};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 fn without_lines(order: &mut Value) {
     (order["line_items"], order["shipping_lines"]) = (json!([]), json!([]));
@@ -39,7 +39,7 @@ async fn a_refund_waits(world: &World, spoil: fn(&mut Value)) {
     assert!(world.count("refunds") == 1 && !has(world, "refund_awaiting_details"), "{:?}", codes(world));
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_refund_waits_while_it_has_no_amount(world: World) {
         a_refund_waits(&world, |order| order["refunds"][0]["total"] = "-".into()).await;
     }

@@ -7,7 +7,7 @@ use super::{close_all, codes, expire, figure, has, has_only, orders, resolve, te
 use support::erp::{FakeErp, Step};
 use support::relay::{ManualRelay, connect};
 use support::woocommerce::{Capture, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
@@ -25,7 +25,7 @@ pub(super) async fn send(world: &World, shop: &Woo, order: &Value) {
     work(world, &inbox(world, &[])).await;
 }
 
-on_both_databases! {
+on_either_database! {
     async fn closing_an_entry_keeps_newer_issues_open(world: World) {
         let (shop, desk) = (Woo::connect(&world), world.caller(TENANT, "anna", DESK));
         send(&world, &shop, &order("05a", json!({}))).await;

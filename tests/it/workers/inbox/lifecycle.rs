@@ -12,7 +12,7 @@ use support::orders::Tally;
 use support::process;
 use support::relay::{ManualRelay, connect};
 use support::woocommerce::{Capture, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 /// Sends captures, and processes each before the next.
 async fn live(world: &World, shop: &Woo, names: &[&str]) {
@@ -23,7 +23,7 @@ async fn live(world: &World, shop: &Woo, names: &[&str]) {
     }
 }
 
-on_both_databases! {
+on_either_database! {
     async fn update_before_create_makes_one_order(world: World) {
         let shop = Woo::connect(&world);
         live(&world, &shop, &["01a", "01b", "01a"]).await;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{codes, orders, text};
 use support::woocommerce::{Capture, Woo, inbox, work};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// The only order, as a client reads it, without what the service adds.
 async fn only_order(world: &World) -> Value {
@@ -29,7 +29,7 @@ async fn only_order(world: &World) -> Value {
     order
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_marketplace_sub_order_is_not_imported_and_its_refund_is_an_issue(world: World) {
         let shop = Woo::connect(&world);
         let parent = Capture::read("01b").json();

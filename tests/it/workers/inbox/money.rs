@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{codes, orders, text};
 use support::woocommerce::{Capture, Woo, inbox, work};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// An order of two mugs for 24.00 EUR, 4.00 of that tax. The fields of `changes` take the place of
 /// its own, those of `line` in its line.
@@ -59,7 +59,7 @@ async fn taken(world: &World, sent: &[Value]) -> Vec<Value> {
     taken
 }
 
-on_both_databases! {
+on_either_database! {
     async fn lines_add_up_to_the_total(world: World) {
         let none = || json!({});
         let cases = [

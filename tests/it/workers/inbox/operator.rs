@@ -7,11 +7,11 @@ use support::erp::{FakeErp, Step};
 use support::process;
 use support::relay::{ManualRelay, connect_to_none, create, shop_with};
 use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
-on_both_databases! {
+on_either_database! {
     async fn error_payload_does_not_block_the_next_order(world: World) {
         let shop = Woo::connect(&world);
         // No order costs so much.

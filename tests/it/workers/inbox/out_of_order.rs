@@ -11,7 +11,7 @@ use support::erp::{FakeErp, Step};
 use support::relay::{self, ManualRelay};
 use support::scripted::Scripted;
 use support::woocommerce::{Capture, SECRET, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 /// Order 1001 as it is at this hour.
 pub(super) fn at(hour: u8, status: &str, is_paid: bool) -> Value {
@@ -31,7 +31,7 @@ pub(super) async fn ship(world: &World) {
     world.caller(TENANT, "warehouse", &["shipments:write"]).post("/v1/shipments", "parcel", &parcel).await.expect(201);
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_payment_of_an_order_cancelled_here_is_an_issue_once(world: World) {
         let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
         shop.send_order(&at(7, "on-hold", false)).await;

@@ -13,7 +13,7 @@ use support::relay::{self, FAST, ManualRelay};
 use support::scripted::{Action, Scripted};
 use support::wait::eventually;
 use support::woocommerce::{Capture, SECRET, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases, on_postgres};
+use support::world::{TENANT, World, on_either_database, on_postgres};
 
 const SOON: Duration = Duration::from_mins(1);
 
@@ -32,7 +32,7 @@ pub(super) async fn meet(gate: &Arc<Barrier>) {
     tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_cursor_in_the_future_hides_no_order(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api);

@@ -13,7 +13,7 @@ use support::process;
 use support::relay::FAST;
 use support::scripted::{Action, Behaviour, Scripted};
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 pub(super) const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
 
@@ -163,7 +163,7 @@ pub(super) fn is_polled_soon(world: &World) -> bool {
         == 1
 }
 
-on_both_databases! {
+on_either_database! {
     async fn stale_snapshot_triggers_a_fetch(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));

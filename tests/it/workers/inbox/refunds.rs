@@ -13,7 +13,7 @@ use support::erp::FakeErp;
 use support::relay::{ManualRelay, connect};
 use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 /// Leaves refund 31 of order 30 to an operator.
 pub(super) fn leave_to_operator(world: &World) {
@@ -25,7 +25,7 @@ pub(super) fn leave_to_operator(world: &World) {
     ));
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_refund_waits_for_its_lines_and_reaches_the_erp_once(world: World) {
         let api = Scripted::<Api>::start();
         let shop = poll::connect(&world, &api);

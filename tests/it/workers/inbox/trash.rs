@@ -7,7 +7,7 @@ use super::poll::{Api, connect, poll};
 use super::{codes, has, has_only, orders};
 use support::scripted::Scripted;
 use support::woocommerce::{Capture, Woo, inbox, work};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// An order that had this status before. Only one on hold is not paid.
 fn trashed(id: u32, former: &str) -> Value {
@@ -31,7 +31,7 @@ async fn sold(world: &World, api: &Scripted<Api>, in_shop: Value) -> Woo {
     shop
 }
 
-on_both_databases! {
+on_either_database! {
     async fn an_unknown_order_is_an_issue_if_it_was_purchased(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api);

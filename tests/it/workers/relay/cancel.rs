@@ -5,7 +5,7 @@ use serde_json::json;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::relay::{ManualRelay, create, operation, order, shop_with};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
     let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200).json();
@@ -13,7 +13,7 @@ async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
     (text("status"), text("operationId"))
 }
 
-on_both_databases! {
+on_either_database! {
     async fn cancel_withdraws_unsent_export(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");

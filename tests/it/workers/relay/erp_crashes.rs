@@ -7,7 +7,7 @@ use support::http::Caller;
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::relay::{ManualRelay, create, make_due, remote, set};
 use support::scripted::Action;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const CRASH: Action = Action::RejectWith("Unknown error during import: <class 'IndexError'>: out of range");
 
@@ -56,7 +56,7 @@ async fn cancel_beside_a_payment(world: &World, fault: Action) {
     assert_eq!((world.count("operations WHERE status = 'succeeded'"), odoo.with(|odoo| odoo.notes.len())), (3, 1));
 }
 
-on_both_databases! {
+on_either_database! {
     async fn erp_crashes_do_not_open_the_circuit_breaker(world: World) {
         let (odoo, relay) = (FakeOdoo::start(), ManualRelay::new(&world, &[LONG_PAUSES]));
         create(&shop_with(&world, &odoo), "one").await;

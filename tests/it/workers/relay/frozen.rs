@@ -9,11 +9,11 @@ use support::process::{Process, signal};
 use support::relay::{FAST, SECRET, shop_with};
 use support::smtp::{self, FakeSmtp, connect_mail};
 use support::wait::until;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const SOON: Duration = Duration::from_mins(3);
 
-on_both_databases! {
+on_either_database! {
     async fn response_during_freeze_is_recorded_if_no_lookup_exists(world: World) {
         let (erp, mail) = (FakeErp::start(), FakeSmtp::start());
         let shop = shop_with(&world, &erp, "hold");

@@ -16,7 +16,7 @@ use support::database::Database;
 use support::erp::{FakeErp, Step as Response};
 use support::http::{Caller, send};
 use support::relay::{ManualRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on};
-use support::world::{World, issue_api_key, on_both_databases};
+use support::world::{World, issue_api_key, on_either_database};
 
 /// Sequences of one run, on each database.
 const SEQUENCES: u32 = 25;
@@ -76,7 +76,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-on_both_databases! {
+on_either_database! {
     async fn every_order_is_delivered_resolved_or_listed(world: World) {
         search(&world);
     }

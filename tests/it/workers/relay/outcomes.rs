@@ -6,7 +6,7 @@ use support::erp::{FakeErp, Request, Step};
 use support::relay::{
     ManualRelay, SHORT_ERP_TIMEOUT, create, end_settle_window, make_due, operation, order, outcomes, shop_with,
 };
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 /// The headers that no attempt changes: all but the time, the signature over it, and the span of
 /// the trace.
@@ -15,7 +15,7 @@ fn same_headers(request: &Request) -> Vec<String> {
     request.headers.iter().filter(|line| !own.iter().any(|name| line.starts_with(name))).cloned().collect()
 }
 
-on_both_databases! {
+on_either_database! {
     /// The ERP may have been frozen while no relay could see that: together with our database, or
     /// behind a balancer that says 503 at once.
     async fn settle_window_starts_at_first_lookup_response(world: World) {

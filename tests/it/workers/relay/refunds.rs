@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::relay::{ManualRelay, connect_sandbox, create, operation, shop_with};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 /// Refunds an order of which nothing was paid by its total.
 async fn give_back(world: &World, shop: &Caller, key: &str, order_id: &str) -> String {
@@ -26,7 +26,7 @@ async fn status(shop: &Caller, operation_id: &str) -> Value {
     json!([operation["status"], operation["error"]])
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_refund_follows_its_order_to_the_erp(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");

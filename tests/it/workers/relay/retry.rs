@@ -7,7 +7,7 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::relay::{ManualRelay, connect, create, make_due, operation, outcomes, shop_with};
 use support::wait::eventually;
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 const SOON: std::time::Duration = std::time::Duration::from_mins(3);
 
@@ -26,7 +26,7 @@ async fn create_owned(shop: &Caller, number: i32) {
     create(shop, &number.to_string()).await;
 }
 
-on_both_databases! {
+on_either_database! {
     async fn inconclusive_lookup_does_not_close_the_breaker(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");

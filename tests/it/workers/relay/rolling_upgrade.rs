@@ -5,9 +5,9 @@ use serde_json::json;
 
 use support::erp::FakeErp;
 use support::relay::{ManualRelay, create, operation, order, shop_with};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
-on_both_databases! {
+on_either_database! {
     async fn unknown_kinds_and_destinations_are_skipped(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");

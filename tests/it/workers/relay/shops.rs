@@ -15,7 +15,7 @@ use support::relay::{
 };
 use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 mod woocommerce;
 
@@ -125,7 +125,7 @@ impl<'a> Sold<'a> {
     }
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_shop_with_fulfillments_shows_each_parcel_once(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["fulfillments", "shipment-trackings", "notes"], true).await;
         sold.ships_in_two_parcels().await;

@@ -18,12 +18,12 @@ use support::relay::{
 };
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
-use support::world::{TENANT, World, on_both_databases, on_postgres};
+use support::world::{TENANT, World, on_either_database, on_postgres};
 
 const SOON: Duration = Duration::from_mins(3);
 const EVERYTHING: &[&str] = &["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage"];
 
-on_both_databases! {
+on_either_database! {
     /// A firewall answers 403 to the second request; the first has been taken.
     async fn rejection_after_lost_response_needs_an_operator(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));

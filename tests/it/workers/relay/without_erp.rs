@@ -14,7 +14,7 @@ use support::relay::{
     set, shop_with, shop_without_erp,
 };
 use support::transaction::{OpenTransaction, until_waiting};
-use support::world::{TENANT, World, on_both_databases, on_postgres};
+use support::world::{TENANT, World, on_either_database, on_postgres};
 
 /// A shop that may do everything, of a tenant of whose ERP nobody has said anything.
 fn shop(world: &World) -> Caller {
@@ -35,7 +35,7 @@ async fn cancel(shop: &Caller, order_id: &str) -> Value {
         .json()
 }
 
-on_both_databases! {
+on_either_database! {
     async fn orders_wait_visibly_without_a_connection(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop(&world);

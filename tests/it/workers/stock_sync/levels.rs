@@ -11,7 +11,7 @@ use support::erp::FakeErp;
 use support::http::{Caller, Response, send};
 use support::relay::{self, ManualRelay};
 use support::settings::config;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 /// A time in the future means now.
@@ -43,7 +43,7 @@ async fn listed(client: &Caller, query: &str) -> (Vec<Value>, Value) {
     (skus.collect(), page["nextCursor"].clone())
 }
 
-on_both_databases! {
+on_either_database! {
     async fn an_order_is_pending_until_a_figure_from_after_its_delivery(world: World) {
         let (erp, client) = (FakeErp::start(), erp_client(&world));
         let shop = relay::shop_with(&world, &erp, "lookup");

@@ -12,7 +12,7 @@ use crate::workers::retention::clock_plus;
 use support::relay::{self, make_due as make_messages_due};
 use support::scripted::Action;
 use support::settings::config;
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 /// Runs a round that waits, after it has read the products, until `meanwhile` is done.
 async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Future<Output = ()>) {
@@ -35,7 +35,7 @@ fn gauge(world: &World, name: &str) -> Option<i64> {
     samples.iter().find(|sample| sample.gauge.name == name).map(|sample| sample.value)
 }
 
-on_both_databases! {
+on_either_database! {
     async fn a_pause_of_the_sync_or_of_either_end_stops_the_rounds(world: World) {
         let fixture = Fixture::new(&world, 0, 30);
         let operator = crate::desk::repairs::Operator::new(&world).await;

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use super::{ask, mail_shop, order, order_of, outcomes, pay, shop_with_mail, stands};
 use support::relay::{ManualRelay, operation};
 use support::smtp::{FakeSmtp, connect_mail};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
-on_both_databases! {
+on_either_database! {
     async fn mail_is_sent_once_with_the_expected_content(world: World) {
         let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with_mail(&world, &server);

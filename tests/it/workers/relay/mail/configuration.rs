@@ -4,9 +4,9 @@
 use support::process;
 use support::relay::SECRET;
 use support::smtp::{FROM, FakeSmtp, Phase, Step};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
-on_both_databases! {
+on_either_database! {
     async fn cli_sets_and_checks_a_server_without_exposing_its_password(world: World) {
         let server = FakeSmtp::start();
         world.shop();

@@ -13,7 +13,7 @@ use support::relay::{FAST, ManualRelay, SECRET, end_leases, make_due, operation}
 use support::smtp::{FakeSmtp, Phase, Step};
 use support::transaction::OpenTransaction;
 use support::wait::until;
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 const SOON: Duration = Duration::from_mins(3);
 
@@ -29,7 +29,7 @@ async fn the_next_relay_dead_letters_it(world: &World, shop: &Caller, message_id
     assert_eq!(stands(shop, message_id, operation_id).await, ("unresolved".into(), "unresolved".into()));
 }
 
-on_both_databases! {
+on_either_database! {
     async fn killed_after_acceptance_and_before_the_reply(world: World) {
         let server = FakeSmtp::start();
         let shop = shop_with_mail(&world, &server);

@@ -7,7 +7,7 @@ use support::erp::{FakeErp, Step as ErpStep};
 use support::http::Caller;
 use support::relay::{ManualRelay, connect};
 use support::smtp::{FakeSmtp, Phase, Step};
-use support::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_either_database};
 
 async fn order_status(shop: &Caller, order_id: &str) -> Value {
     shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json()["status"].clone()
@@ -23,7 +23,7 @@ fn both(world: &World, erp: &FakeErp, server: &FakeSmtp) -> Caller {
 /// With these settings an open circuit breaker stays open for the whole test.
 const STAYS_OPEN: &[(&str, &str)] = &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")];
 
-on_both_databases! {
+on_either_database! {
     async fn mail_is_sent_while_the_erp_is_down(world: World) {
         let (erp, server, relay) = (FakeErp::start(), FakeSmtp::start(), ManualRelay::new(&world, STAYS_OPEN));
         let shop = both(&world, &erp, &server);

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{ask, order, shop_with_mail, stands};
 use support::relay::{ManualRelay, SECRET, make_due, operation, remote};
 use support::smtp::{FROM, FakeSmtp, Phase, Step};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 fn mailer(url: &str, allow_private: bool) -> Result<Mailer, Failure> {
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
@@ -201,7 +201,7 @@ async fn ssrf_and_encryption_rules_are_enforced() {
     }
 }
 
-on_both_databases! {
+on_either_database! {
     async fn rejected_mail_fails_without_affecting_the_order(world: World) {
         let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with_mail(&world, &server);

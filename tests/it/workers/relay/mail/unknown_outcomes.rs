@@ -6,7 +6,7 @@ use super::{ask, order, outcomes, shop_with_mail, stands};
 use support::http::{Caller, Response};
 use support::relay::{ManualRelay, SHORT_ERP_TIMEOUT, operation};
 use support::smtp::{FakeSmtp, Phase, Step};
-use support::world::{World, on_both_databases};
+use support::world::{World, on_either_database};
 
 async fn decide(shop: &Caller, operation_id: &str, what: &str, key: &str, body: &Value) -> Response {
     shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body).await
@@ -24,7 +24,7 @@ async fn unresolved(world: &World, server: &FakeSmtp, relay: &ManualRelay, step:
     (shop, message_id, operation_id)
 }
 
-on_both_databases! {
+on_either_database! {
     async fn lost_reply_needs_a_manual_resend(world: World) {
         let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let (shop, message_id, operation_id) = unresolved(&world, &server, &relay, Step::AcceptThenCut).await;
