@@ -44,7 +44,8 @@ fn summary(order: &Value) -> String {
 
 /// Has the shop send orders, and returns each as a client reads it.
 async fn taken(world: &World, sent: &[Value]) -> Vec<Value> {
-    let shop = Woo::connect(world);
+    // Some tests have connected the shop before, which only `shop set` allows.
+    let shop = Woo::set_by_cli(world, &[], &[]);
     for order in sent {
         shop.send_order(order).await;
     }
