@@ -3,6 +3,7 @@
 pub mod body;
 pub mod email;
 pub mod json;
+pub mod ledger;
 pub mod money;
 pub mod order;
 pub mod payment;

@@ -1,0 +1,407 @@
+//! The model of an order: its [state](OrderState), its [money](Balance) and its [goods](Goods).
+//!
+//! Whatever happens to an order is an [`Event`], and [`Ledger::apply`] is the only way from one
+//! ledger to the next. `docs/lifecycle.md` explains the rules.
+
+use rust_decimal::Decimal;
+
+use crate::order::{LineKind, Order, OrderLine};
+use crate::payment::Payment;
+use crate::refund::Refund;
+use crate::shipment::{Shipment, ShippedLine};
+use crate::token_enum;
+
+mod balance;
+mod goods;
+mod split;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use balance::Balance;
+pub use goods::{Fulfilment, Goods, Returns};
+pub use split::{RefundEntry, Split};
+pub use state::{CancelledBy, OrderState, StateEvent};
+
+/// An order, and everything that has happened to its money and goods.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ledger {
+    /// The order's current content.
+    pub order: Order,
+    /// Where it is between the shop and the ERP.
+    pub state: OrderState,
+    /// The sum of its payments.
+    pub paid: Decimal,
+    /// Its refunds, oldest first.
+    pub refunds: Vec<RefundEntry>,
+    /// Its shipments, oldest first.
+    pub shipments: Vec<Shipment>,
+    /// Its returns, if the ERP has reported any.
+    pub returns: Option<Returns>,
+    /// How much of it is shipped. The ERP can finish an order with less than was ordered.
+    pub fulfilment: Fulfilment,
+    /// Whether its goods wait for the first payment.
+    pub awaits_payment: bool,
+    /// Whether the shop has put it on hold after its payment.
+    pub on_hold: bool,
+    /// Whether payments have ever covered it. Only then can it be underpaid.
+    pub was_paid_in_full: bool,
+}
+
+/// Something that happens to an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// Its state changes.
+    State(StateEvent),
+    /// It gets this content before the ERP has it.
+    Replaced(Box<Order>),
+    /// It gets this content after the export.
+    Amended(Box<Order>),
+    /// The customer makes the payment with this id.
+    Paid(String, Payment),
+    /// An operator lets an underpaid order ship, like any that is paid in part.
+    UnderpaymentAccepted,
+    /// The customer gets the refund with this id.
+    Refunded(String, Refund),
+    /// The shop has deleted the refund with this id.
+    RefundDeleted(String),
+    /// The shop puts it on hold, or ends the hold.
+    Held(bool),
+    /// A parcel leaves. Its `items` are filled in.
+    Shipped(Shipment),
+    /// Nothing is left to ship, although no parcel says so.
+    Fulfilled,
+    /// The ERP reports all returns so far.
+    Returned(Returns),
+}
+
+/// Why an [`Event`] cannot happen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// The order is in this state.
+    WrongState(OrderState),
+    /// The order's money is in another currency than this one.
+    CurrencyMismatch(String),
+    /// Only this much is unpaid.
+    Overpayment(Decimal),
+    /// Only this much can still be refunded.
+    RefundTooHigh(Decimal),
+    /// The refund's items at these positions name no line of the order.
+    UnknownLines(Vec<usize>),
+    /// The order has no such refund.
+    UnknownRefund,
+    /// Goods have left, so the order cannot be replaced.
+    AlreadyShipped,
+    /// Nothing is left of the sale, so it cannot be reopened.
+    RefundedInFull,
+}
+
+token_enum! {
+    /// Why an order may not ship.
+    pub enum Stop {
+        /// It is cancelled or abandoned, or somebody has tried to cancel it.
+        Cancelled = "cancelled",
+        /// It is refunded in full.
+        Refunded = "refunded",
+        /// It waits for its first payment.
+        AwaitingPayment = "awaiting_payment",
+        /// It was paid in full, and then raised.
+        Underpaid = "underpaid",
+        /// The shop has put it on hold after its payment.
+        OnHold = "on_hold",
+    }
+}
+
+impl Ledger {
+    /// The ledger of a new order.
+    #[must_use]
+    pub fn new(order: Order) -> Ledger {
+        Ledger {
+            awaits_payment: order.waits_for_payment(),
+            order,
+            state: OrderState::Accepted,
+            paid: Decimal::ZERO,
+            refunds: Vec::new(),
+            shipments: Vec::new(),
+            returns: None,
+            fulfilment: Fulfilment::Open,
+            on_hold: false,
+            was_paid_in_full: false,
+        }
+    }
+
+    /// The order's money.
+    #[must_use]
+    pub fn balance(&self) -> Balance {
+        Balance {
+            total: self.order.gross(),
+            paid: self.paid,
+            refunded: self.refunds.iter().map(|entry| entry.refund.amount).sum(),
+            repaid: self.refunds.iter().map(|entry| entry.split.repaid).sum(),
+            waived: self.refunds.iter().map(|entry| entry.split.waived).sum(),
+            is_cancelled: self.state.is_cancelled(),
+        }
+    }
+
+    /// The quantities of one line. A line without a `lineId` only has an ordered quantity.
+    #[must_use]
+    pub fn goods_of(&self, line: &OrderLine) -> Goods {
+        let is_line = |line_id: &String| line.line_id.as_ref() == Some(line_id);
+        let sum = |items: &[ShippedLine]| -> Decimal {
+            items.iter().filter(|item| is_line(&item.line_id)).map(|item| item.qty).sum()
+        };
+        let credits = self.refunds.iter().flat_map(|entry| &entry.split.items);
+        Goods {
+            ordered: line.qty,
+            credited: credits.filter(|item| is_line(&item.line_id)).map(|item| item.qty).sum(),
+            shipped: self.shipments.iter().map(|shipment| sum(&shipment.items)).sum(),
+            returned: self.returns.iter().map(|returns| sum(&returns.items)).sum(),
+        }
+    }
+
+    /// Each product line with its quantities. Other lines are not shipped.
+    pub fn goods(&self) -> impl Iterator<Item = (&OrderLine, Goods)> {
+        let products = self.order.items.iter().filter(|line| line.kind == LineKind::Product);
+        products.map(|line| (line, self.goods_of(line)))
+    }
+
+    /// Why the order may not ship now; `None` if it may.
+    #[must_use]
+    pub fn stop(&self) -> Option<Stop> {
+        if self.state.cancelled_by().is_some() || self.state == OrderState::Abandoned {
+            Some(Stop::Cancelled)
+        } else if self.balance().is_refunded_in_full() && !self.has_gift_card() {
+            Some(Stop::Refunded)
+        } else if self.awaits_payment {
+            Some(Stop::AwaitingPayment)
+        } else if self.payment_due().is_some() {
+            Some(Stop::Underpaid)
+        } else {
+            self.on_hold.then_some(Stop::OnHold)
+        }
+    }
+
+    /// Whether the order is to be cancelled, counting `pending` refunds that are not recorded yet.
+    /// After a parcel, a full refund is a return instead.
+    #[must_use]
+    pub fn is_called_off(&self, pending: Decimal) -> bool {
+        self.balance().with_refund(pending).is_refunded_in_full()
+            && self.fulfilment == Fulfilment::Open
+            && !self.has_gift_card()
+    }
+
+    /// Whether a gift card paid a part, which no refund returns.
+    #[must_use]
+    pub fn has_gift_card(&self) -> bool {
+        self.order.items.iter().any(|line| line.kind == LineKind::GiftCard)
+    }
+
+    /// What the customer has to get back.
+    #[must_use]
+    pub fn refund_due(&self) -> Option<Decimal> {
+        let balance = self.balance();
+        let due = balance.owed()?.min(balance.net_paid());
+        (due > self.tolerance(&balance)).then_some(due)
+    }
+
+    /// What the customer owes for an order that was paid in full, and then raised.
+    #[must_use]
+    pub fn payment_due(&self) -> Option<Decimal> {
+        let balance = self.balance();
+        let due = -balance.owed()?;
+        (self.was_paid_in_full && due > self.tolerance(&balance)).then_some(due)
+    }
+
+    /// A shop rounds the refund of a piece and the total without that piece separately.
+    fn tolerance(&self, balance: &Balance) -> Decimal {
+        if balance.repaid.is_zero() { Decimal::ZERO } else { Decimal::new(1, self.order.minor_digits()) }
+    }
+
+    /// Whether every product is shipped or credited.
+    #[must_use]
+    pub fn has_nothing_open(&self) -> bool {
+        self.goods().all(|(_, goods)| goods.open().is_zero())
+    }
+
+    /// Whether goods have come back that are neither refunded nor sent again. A refund without
+    /// quantities settles them if it covers their price.
+    #[must_use]
+    pub fn has_unsettled_return(&self) -> bool {
+        if self.returns.is_none() || self.state.is_cancelled() || self.balance().is_refunded_in_full() {
+            return false;
+        }
+        // Without ids, nothing says which lines have come back.
+        if self.goods().any(|(line, _)| line.line_id.is_none()) {
+            return true;
+        }
+        let unsettled = self.goods().filter(|(_, goods)| !goods.unsettled().is_zero());
+        let price = crate::money::sum(unsettled.map(|(line, goods)| self.order.price_of(line, goods.unsettled())));
+        let credit: Decimal = self.refunds.iter().map(|entry| entry.credit_without_goods(&self.order)).sum();
+        price.is_none_or(|price| price - credit > Decimal::new(1, self.order.minor_digits()))
+    }
+
+    /// The refund with this id.
+    #[must_use]
+    pub fn refund(&self, refund_id: &str) -> Option<&RefundEntry> {
+        self.refunds.iter().find(|entry| entry.id.as_deref() == Some(refund_id))
+    }
+
+    /// The ledger after an event.
+    pub fn apply(&self, event: &Event) -> Result<Ledger, Rejection> {
+        let mut next = self.clone();
+        match event {
+            Event::State(event) => next.change_state(*event)?,
+            Event::Replaced(order) => next.replace(order)?,
+            Event::Amended(order) => next.amend(order)?,
+            Event::Paid(_, payment) => next.pay(payment)?,
+            Event::UnderpaymentAccepted => next.was_paid_in_full = false,
+            Event::Refunded(id, refund) => next.add_refund(id, refund)?,
+            Event::RefundDeleted(id) => next.delete_refund(id)?,
+            Event::Held(on_hold) => next.on_hold = *on_hold,
+            Event::Shipped(shipment) => next.ship(shipment),
+            Event::Fulfilled => next.fulfil()?,
+            Event::Returned(returns) => next.returns = Some(returns.clone()),
+        }
+        if matches!(event, Event::Amended(_) | Event::Refunded(..) | Event::RefundDeleted(_)) {
+            next.follow_open_goods(self);
+        }
+        // Orders from before version 0.3 lack the flag, so the earlier balance counts, too.
+        next.was_paid_in_full |= self.balance().is_paid() || next.balance().is_paid();
+        next.awaits_payment &= next.order.waits_for_payment() && !next.balance().is_paid();
+        Ok(next)
+    }
+
+    fn change_state(&mut self, event: StateEvent) -> Result<(), Rejection> {
+        self.state = self.state.apply(event)?;
+        if matches!(event, StateEvent::Reopened { .. }) && self.balance().is_refunded_in_full() {
+            return Err(Rejection::RefundedInFull);
+        }
+        Ok(())
+    }
+
+    fn replace(&mut self, order: &Order) -> Result<(), Rejection> {
+        self.state = self.state.apply(StateEvent::Resubmitted)?;
+        if self.fulfilment != Fulfilment::Open {
+            return Err(Rejection::AlreadyShipped);
+        }
+        if !self.paid.is_zero() || !self.refunds.is_empty() {
+            self.check_currency(&order.currency)?;
+        }
+        // Before the export a hold can still begin.
+        self.awaits_payment |= self.paid.is_zero();
+        self.edit(order);
+        Ok(())
+    }
+
+    fn amend(&mut self, order: &Order) -> Result<(), Rejection> {
+        if !self.state.is_in_erp() {
+            return Err(Rejection::WrongState(self.state));
+        }
+        self.check_currency(&order.currency)?;
+        self.edit(order);
+        Ok(())
+    }
+
+    fn edit(&mut self, order: &Order) {
+        let previous = std::mem::replace(&mut self.order, order.clone());
+        self.repay_struck_goods(&previous);
+        self.repay_overpayment();
+    }
+
+    /// Fails unless the order takes payments. It does while it is being cancelled, because the ERP
+    /// may decline.
+    pub fn check_payable(&self) -> Result<(), Rejection> {
+        match self.state {
+            OrderState::Rejected | OrderState::Abandoned | OrderState::Cancelled(_) => {
+                Err(Rejection::WrongState(self.state))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn pay(&mut self, payment: &Payment) -> Result<(), Rejection> {
+        self.check_payable()?;
+        self.check_currency(&payment.currency)?;
+        // A refund that is dated after this payment did move money, although it was reported first.
+        let mut available = payment.amount;
+        for entry in &mut self.refunds {
+            if payment.paid_at.is_some() && entry.refund.refunded_at > payment.paid_at {
+                let paid_out = entry.split.waived.min(available);
+                entry.split.waived -= paid_out;
+                available -= paid_out;
+            }
+        }
+        if let Some(unpaid) = self.balance().payable().filter(|unpaid| payment.amount > *unpaid) {
+            return Err(Rejection::Overpayment(unpaid));
+        }
+        self.paid += payment.amount;
+        Ok(())
+    }
+
+    fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), Rejection> {
+        self.check_currency(&refund.currency)?;
+        let balance = self.balance();
+        let mut entry = RefundEntry::new(Some(id.to_owned()), refund.clone(), &balance, &self.order);
+        // A repayment may name the line whose removal it repays.
+        let is_unknown = |index: &usize| self.order.line(&refund.items[*index].line_id).is_none();
+        let unknown: Vec<usize> = (0..refund.items.len()).filter(is_unknown).collect();
+        if !unknown.is_empty() && entry.split.repaid.is_zero() {
+            return Err(Rejection::UnknownLines(unknown));
+        }
+        if refund.amount > balance.refundable() {
+            return Err(Rejection::RefundTooHigh(balance.refundable()));
+        }
+        for item in &entry.split.items {
+            let Some(goods) = self.order.line(&item.line_id).map(|line| self.goods_of(line)) else { continue };
+            let is_partly_shipped = goods.kept() > Decimal::ZERO && goods.open() > Decimal::ZERO;
+            if is_partly_shipped && item.qty > goods.unsettled() && item.qty < goods.due() {
+                entry.split.assumed_unshipped.push(item.line_id.clone());
+            }
+        }
+        self.refunds.push(entry);
+        self.repay_overpayment();
+        Ok(())
+    }
+
+    fn delete_refund(&mut self, id: &str) -> Result<(), Rejection> {
+        let place = self.refunds.iter().position(|entry| entry.id.as_deref() == Some(id));
+        self.refunds.remove(place.ok_or(Rejection::UnknownRefund)?);
+        Ok(())
+    }
+
+    fn ship(&mut self, shipment: &Shipment) {
+        self.shipments.push(shipment.clone());
+        let is_last = shipment.last.unwrap_or_else(|| self.has_nothing_open());
+        if self.fulfilment != Fulfilment::Shipped {
+            self.fulfilment = if is_last { Fulfilment::Shipped } else { Fulfilment::Partly };
+        }
+    }
+
+    fn fulfil(&mut self) -> Result<(), Rejection> {
+        if !self.state.is_in_erp() && self.state != OrderState::Accepted {
+            return Err(Rejection::WrongState(self.state));
+        }
+        self.fulfilment = Fulfilment::Shipped;
+        Ok(())
+    }
+
+    /// More goods to ship make a finished order open again, and taking its rest off finishes it.
+    fn follow_open_goods(&mut self, before: &Ledger) {
+        let open_before = |line: &OrderLine| {
+            let old = before.order.line(line.line_id.as_ref()?);
+            Some(old.map_or(Decimal::ZERO, |old| before.goods_of(old).open()))
+        };
+        if self.goods().any(|(line, goods)| open_before(line).is_some_and(|open| goods.open() > open)) {
+            self.fulfilment = if self.shipments.is_empty() { Fulfilment::Open } else { Fulfilment::Partly };
+        } else if self.fulfilment == Fulfilment::Partly
+            && self.has_nothing_open()
+            && !self.balance().is_refunded_in_full()
+        {
+            self.fulfilment = Fulfilment::Shipped;
+        }
+    }
+
+    fn check_currency(&self, currency: &str) -> Result<(), Rejection> {
+        if self.order.currency == currency { Ok(()) } else { Err(Rejection::CurrencyMismatch(currency.to_owned())) }
+    }
+}

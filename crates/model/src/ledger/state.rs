@@ -1,0 +1,127 @@
+//! The states of an order, and the transitions between them.
+
+use super::Rejection;
+use crate::token_enum;
+
+/// Where an order is between the shop and the ERP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrderState {
+    /// Stored, and on its way to the ERP.
+    Accepted,
+    /// The ERP has it.
+    Confirmed,
+    /// The ERP rejected it, and an operator has to decide.
+    Rejected,
+    /// An operator has decided that the ERP does not get it. This is final.
+    Abandoned,
+    /// A cancellation is on its way to the ERP.
+    Cancelling(CancelledBy),
+    /// The ERP declined the cancellation. The sale stands, but nothing more is to ship.
+    CancelDeclined(CancelledBy),
+    /// Cancelled, until it is reopened.
+    Cancelled(CancelledBy),
+}
+
+token_enum! {
+    /// Where a cancellation came from.
+    pub enum CancelledBy {
+        /// The client that sent the order, so the shop knows of it.
+        Shop = "shop",
+        /// Any other client, such as an operator at the desk.
+        Operator = "operator",
+        /// The ERP's staff.
+        Erp = "erp",
+        /// Version 0.1 did not record it.
+        Unknown = "unknown",
+    }
+}
+
+/// What can change an [`OrderState`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateEvent {
+    /// The ERP has the order.
+    Exported,
+    /// The ERP rejected the order.
+    ExportRejected,
+    /// An operator gave the export up.
+    ExportAbandoned,
+    /// The order is sent anew, corrected or not.
+    Resubmitted,
+    /// The order is cancelled, and the ERP has to agree.
+    CancelRequested(CancelledBy),
+    /// The order is cancelled, and no ERP has it.
+    Withdrawn(CancelledBy),
+    /// The ERP has made the requested cancellation.
+    CancelConfirmed,
+    /// The ERP says that it is too late to cancel.
+    CancelDeclined,
+    /// An operator gave the cancellation up.
+    CancelAbandoned,
+    /// The sale is cancelled in the ERP, without our request.
+    CancelledInErp,
+    /// A cancellation is taken back.
+    Reopened {
+        /// Whether the ERP has a sale for the order. If not, it is exported now.
+        is_exported: bool,
+    },
+}
+
+impl OrderState {
+    /// The state after an event.
+    ///
+    /// # Errors
+    /// [`Rejection::WrongState`] if the event cannot happen in this state.
+    pub fn apply(self, event: StateEvent) -> Result<OrderState, Rejection> {
+        use OrderState::{Abandoned, Accepted, CancelDeclined, Cancelled, Cancelling, Confirmed, Rejected};
+        use StateEvent as E;
+        #[expect(clippy::match_same_arms, reason = "a table with one row for each transition")]
+        let next = match (self, event) {
+            (Accepted | Rejected, E::Exported) => Confirmed,
+            (Accepted | Rejected, E::Resubmitted) => Accepted,
+            // A confirmed order is exported again if the ERP has lost it.
+            (Accepted | Confirmed | CancelDeclined(_), E::ExportRejected) => Rejected,
+            (Accepted | Confirmed | CancelDeclined(_) | Rejected, E::ExportAbandoned) => Abandoned,
+
+            (Accepted | Confirmed | CancelDeclined(_), E::CancelRequested(by)) => Cancelling(by),
+            (Accepted | Confirmed | CancelDeclined(_) | Rejected, E::Withdrawn(by)) => Cancelled(by),
+            (Cancelling(by), E::CancelConfirmed | E::ExportRejected | E::ExportAbandoned) => Cancelled(by),
+            (Cancelling(by), E::CancelDeclined) => CancelDeclined(by),
+            (Cancelling(_), E::CancelAbandoned) => Confirmed,
+            (Accepted | Confirmed | CancelDeclined(_) | Cancelling(_), E::CancelledInErp) => {
+                Cancelled(CancelledBy::Erp)
+            }
+
+            (Cancelled(_), E::Reopened { is_exported: false }) => Accepted,
+            (Cancelled(_) | CancelDeclined(_), E::Reopened { .. }) => Confirmed,
+            _ => return Err(Rejection::WrongState(self)),
+        };
+        Ok(next)
+    }
+
+    /// Whether the order is still a sale, or may be once an operator has decided.
+    #[must_use]
+    pub fn is_active(self) -> bool {
+        self.is_in_erp() || matches!(self, OrderState::Accepted | OrderState::Rejected)
+    }
+
+    /// Whether the ERP has it as an active sale.
+    #[must_use]
+    pub fn is_in_erp(self) -> bool {
+        matches!(self, OrderState::Confirmed | OrderState::CancelDeclined(_))
+    }
+
+    /// Whether it is cancelled, and the ERP can no longer decline.
+    #[must_use]
+    pub fn is_cancelled(self) -> bool {
+        matches!(self, OrderState::Cancelled(_))
+    }
+
+    /// Who has cancelled it, or tried to.
+    #[must_use]
+    pub fn cancelled_by(self) -> Option<CancelledBy> {
+        match self {
+            OrderState::Cancelling(by) | OrderState::CancelDeclined(by) | OrderState::Cancelled(by) => Some(by),
+            OrderState::Accepted | OrderState::Confirmed | OrderState::Rejected | OrderState::Abandoned => None,
+        }
+    }
+}

@@ -1,0 +1,153 @@
+use super::*;
+use crate::body::Body;
+use crate::json;
+
+fn parse<T: Body>(text: &str) -> T {
+    T::parse(&json::parse(text.as_bytes()).expect("JSON")).expect("a valid body")
+}
+
+/// An order of mugs at 10 and books at 20.
+fn order(mugs: i64, books: i64) -> Order {
+    let lines = [("mug", mugs, 10), ("book", books, 20)].into_iter().filter(|(_, qty, _)| *qty > 0);
+    let lines: Vec<String> = lines
+        .map(|(id, qty, price)| format!(r#"{{"lineId":"{id}","sku":"{id}","qty":{qty},"total":{}}}"#, qty * price))
+        .collect();
+    parse(&format!(
+        r#"{{"customerId":"c","currency":"EUR","pricesIncludeTax":true,"items":[{}],"totals":{{"gross":{}}}}}"#,
+        lines.join(","),
+        mugs * 10 + books * 20
+    ))
+}
+
+/// Plays steps such as `pay 100, refund 10 mug 1` on an exported order of 8 mugs and a book, which
+/// costs 100. A refund's id is its amount.
+fn play(steps: &str) -> Result<Ledger, Rejection> {
+    let money = |amount: &str, rest: &str| format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}"{rest}}}"#);
+    let items = |id: &str, qty: &str| format!(r#","items":[{{"lineId":"{id}","qty":{qty}}}]"#);
+    let event = |step: &str| match step.split(' ').collect::<Vec<_>>()[..] {
+        ["pay", amount] => {
+            Event::Paid(String::new(), parse(&money(amount, r#","method":"card","paidAt":"2027-01-02T00:00:00Z""#)))
+        }
+        ["refund", amount] => Event::Refunded(amount.to_owned(), parse(&money(amount, ""))),
+        ["refund", amount, "later"] => {
+            Event::Refunded(amount.to_owned(), parse(&money(amount, r#","refundedAt":"2027-01-03T00:00:00Z""#)))
+        }
+        ["refund", amount, id, qty] => Event::Refunded(amount.to_owned(), parse(&money(amount, &items(id, qty)))),
+        ["delete", id] => Event::RefundDeleted(id.to_owned()),
+        ["edit", mugs, books] => Event::Amended(Box::new(order(mugs.parse().unwrap(), books.parse().unwrap()))),
+        ["ship", qty] => {
+            Event::Shipped(parse(&format!(r#"{{"orderId":"o","externalShipmentId":"s"{}}}"#, items("mug", qty))))
+        }
+        ["return", qty] => Event::Returned(parse(&format!(r#"{{"latest":"r"{}}}"#, items("mug", qty)))),
+        ["hold"] => Event::Held(true),
+        ["cancel"] => Event::State(StateEvent::CancelledInErp),
+        ["reopen"] => Event::State(StateEvent::Reopened { is_exported: true }),
+        _ => panic!("unknown step: {step}"),
+    };
+    let exported = Ledger::new(order(8, 1)).apply(&Event::State(StateEvent::Exported))?;
+    steps.split(", ").try_fold(exported, |ledger, step| ledger.apply(&event(step)))
+}
+
+#[test]
+fn a_refund_credits_the_sale_or_repays_an_overpayment() {
+    // Repaid, credited, net sale, owed to the customer, and mugs to ship.
+    for (steps, expected) in [
+        ("pay 100, refund 10", [0, 10, 90, 0, 8]),
+        ("pay 100, edit 5 1", [0, 0, 70, 30, 5]),
+        ("pay 100, edit 5 1, refund 30", [30, 0, 70, 0, 5]),
+        ("pay 100, refund 30, edit 5 1", [30, 0, 70, 0, 5]),
+        ("pay 100, edit 5 1, refund 40", [30, 10, 60, 0, 5]),
+        ("pay 100, edit 3 1, refund 50", [50, 0, 50, 0, 3]),
+        ("pay 100, edit 5 1, refund 30, edit 7 1", [30, 0, 90, -20, 7]),
+        ("pay 100, edit 11 1, pay 30", [0, 0, 130, 0, 11]),
+        ("pay 100, edit 1 0, refund 90", [90, 0, 10, 0, 1]),
+        ("pay 100, edit 7 1, refund 10 mug 1", [10, 0, 90, 0, 7]),
+        ("pay 100, edit 7 1, refund 20 mug 2", [10, 10, 80, 0, 6]),
+        ("pay 100, refund 20 mug 2, edit 7 1", [10, 10, 80, 0, 6]),
+        ("pay 100, refund 20 mug 2, edit 8 0", [0, 20, 60, 20, 6]),
+        ("pay 100, edit 8 0, refund 20 book 1", [20, 0, 80, 0, 8]),
+        ("pay 100, edit 5 1, refund 30, refund 5, delete 30", [0, 5, 65, 30, 5]),
+        ("refund 10, pay 90", [0, 10, 90, 0, 8]),
+        ("refund 10, pay 90, edit 5 1", [0, 10, 60, 30, 5]),
+        ("refund 10 later, pay 100", [0, 10, 90, 0, 8]),
+        ("refund 10, pay 90, cancel", [0, 10, 0, 90, 8]),
+        ("pay 100, cancel, refund 10, reopen", [0, 10, 90, 0, 8]),
+    ] {
+        let ledger = play(steps).unwrap();
+        let balance = ledger.balance();
+        let mugs = ledger.goods_of(&ledger.order.items[0]).open();
+        let actual = [balance.repaid, balance.credited(), balance.net_sale().unwrap(), balance.owed().unwrap(), mugs];
+        assert_eq!(actual, expected.map(Decimal::from), "{steps}");
+    }
+}
+
+#[test]
+fn limits_follow_the_balance() {
+    for (steps, rejection) in [
+        ("refund 10, pay 100", Rejection::Overpayment(90.into())),
+        ("pay 100, edit 5 1, refund 30, edit 7 1, pay 21", Rejection::Overpayment(20.into())),
+        ("pay 100, edit 5 1, refund 101", Rejection::RefundTooHigh(100.into())),
+        ("pay 100, refund 10 vase 1", Rejection::UnknownLines(vec![0])),
+        ("pay 100, cancel, refund 100, reopen", Rejection::RefundedInFull),
+    ] {
+        assert_eq!(play(steps).err(), Some(rejection), "{steps}");
+    }
+}
+
+#[test]
+fn one_function_says_whether_an_order_may_ship() {
+    for (steps, stop, is_called_off) in [
+        ("pay 30, edit 9 1", None, false),
+        ("pay 100, edit 9 1", Some(Stop::Underpaid), false),
+        ("pay 100, edit 9 1, pay 10", None, false),
+        ("pay 100, edit 3 1, refund 50", None, false),
+        ("pay 100, refund 100", Some(Stop::Refunded), true),
+        ("pay 100, ship 1, refund 100", Some(Stop::Refunded), false),
+        ("pay 100, hold", Some(Stop::OnHold), false),
+        ("cancel", Some(Stop::Cancelled), false),
+    ] {
+        let ledger = play(steps).unwrap();
+        assert_eq!((ledger.stop(), ledger.is_called_off(Decimal::ZERO)), (stop, is_called_off), "{steps}");
+    }
+}
+
+#[test]
+fn a_refund_or_an_edit_settles_a_return() {
+    for (step, is_settled) in [("refund 5", false), ("refund 10", true), ("refund 10 mug 1", true), ("edit 7 1", true)]
+    {
+        let ledger = play(&format!("pay 100, ship 8, return 1, {step}")).unwrap();
+        assert_eq!(!ledger.has_unsettled_return(), is_settled, "{step}");
+    }
+}
+
+#[test]
+fn a_refunded_piece_that_may_have_shipped_is_marked() {
+    for (steps, is_marked) in [("ship 7", true), ("ship 8", false), ("ship 7, return 1", false)] {
+        let ledger = play(&format!("pay 100, {steps}, refund 10 mug 1")).unwrap();
+        assert_eq!(ledger.refunds[0].split.assumed_unshipped == ["mug"], is_marked, "{steps}");
+    }
+}
+
+#[test]
+fn a_cent_of_rounding_is_not_due() {
+    assert_eq!(play("pay 100, edit 7 1, refund 9.99").unwrap().refund_due(), None);
+    assert_eq!(play("pay 100, edit 7 1, refund 9").unwrap().refund_due(), Some(Decimal::ONE));
+}
+
+#[test]
+fn refunds_without_a_stored_split_get_the_same_one() {
+    for steps in ["pay 100, refund 5, edit 5 1, refund 30 mug 3", "refund 10, pay 90", "pay 100, refund 10 mug 1"] {
+        let ledger = play(steps).unwrap();
+        let mut old = Ledger { refunds: Vec::new(), was_paid_in_full: false, ..ledger.clone() };
+        old.adopt_refunds(ledger.refunds.iter().map(|entry| (entry.id.clone(), entry.refund.clone())).collect());
+        assert_eq!(old.balance(), ledger.balance(), "{steps}");
+    }
+}
+
+#[test]
+fn an_abandoned_order_stays_abandoned() {
+    use StateEvent::{Exported, Reopened, Resubmitted, Withdrawn};
+    for event in [Resubmitted, Exported, Withdrawn(CancelledBy::Shop), Reopened { is_exported: false }] {
+        assert_eq!(OrderState::Abandoned.apply(event), Err(Rejection::WrongState(OrderState::Abandoned)));
+    }
+}
