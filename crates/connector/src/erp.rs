@@ -6,6 +6,7 @@
 use async_trait::async_trait;
 use clap::{ArgMatches, Command};
 use model::json;
+use model::ledger::Ledger;
 use model::order::Order;
 use model::time::Timestamp;
 use url::Url;
@@ -62,6 +63,12 @@ pub trait Driver: Send + Sync {
 
     /// Whether the gateway implements [`Gateway::link`].
     fn has_links(&self) -> bool {
+        false
+    }
+
+    /// Whether the gateway needs [`Outgoing::ledger`], because it brings the ERP into line with the
+    /// order as it is now, whichever message tells it to.
+    fn follows_ledger(&self) -> bool {
         false
     }
 
@@ -255,6 +262,9 @@ pub struct Outgoing {
     pub payload: String,
     /// The payload, parsed.
     pub content: Content,
+    /// The order's ledger at the time of this attempt, if the driver [follows](Driver::follows_ledger)
+    /// it. `None` if nothing has happened to the order since it was accepted.
+    pub ledger: Option<Box<Ledger>>,
     /// The number of this attempt, from 1.
     pub number: i32,
     /// The earlier attempts that counted against the retry budget. Probes during an outage do not.
@@ -282,6 +292,7 @@ impl Outgoing {
             reference: document.text("reference").ok_or_else(|| unreadable("has no reference"))?.to_owned(),
             payload: payload.to_owned(),
             content: Content::read(&document),
+            ledger: None,
             number,
             counted_attempts: 0,
             now,

@@ -29,6 +29,10 @@ impl Receipt {
     pub const NOTHING_TO_CANCEL: Receipt =
         Receipt { before: true, detail: "the ERP has no such order", ..Receipt::CANCELLED };
 
+    /// The refund gets no credit note.
+    pub const NOTHING_TO_CREDIT: Receipt =
+        Receipt { erp_reference: None, before: false, detail: "the refund needs no credit note" };
+
     /// The ERP accepted it in this attempt.
     #[must_use]
     pub fn created(erp_reference: Option<String>) -> Receipt {

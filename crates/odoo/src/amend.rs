@@ -122,7 +122,7 @@ impl Session<'_> {
             None if state(&sale) == "cancel" => "the sale is cancelled".to_owned(),
             None if amendment.touches(&[Field::Product]) => "a line has another product or shipping method".to_owned(),
             // It is unknown whether the new quantities include them.
-            None if amendment.delivery.content.has_refunded_goods && amendment.touches(LINE_FIELDS) => {
+            None if super::has_credited_goods(amendment.delivery) && amendment.touches(LINE_FIELDS) => {
                 "goods of the order have been refunded".to_owned()
             }
             None => return Ok(()),

@@ -78,21 +78,18 @@ fn changed_sale(sale: &Json, tenant: &str, line_names: &Json) -> ChangedSale {
     };
     let is_return =
         |picking: &&Json| state(picking) == "done" && text(picking, &["location_id", "usage"]) == Some("customer");
+    let mut returns: Vec<Json> = pickings.iter().filter(is_return).cloned().collect();
+    returns.sort_by_key(|picking| (picking.text("date_done").map(str::to_owned), id(picking, &["id"])));
     ChangedSale {
         reference: reference.to_owned(),
         cancelled: state(sale) == "cancel",
         is_finished: is_finished(sale),
         lines: records(sale, "order_line")
             .iter()
-            .filter_map(|line| sold_line(line, &parcels))
+            .filter_map(|line| sold_line(line, &parcels, &ids(&returns)))
             .map(with_line_id)
             .collect(),
-        returns: pickings
-            .iter()
-            .filter(is_return)
-            .filter_map(|picking| picking.text("name"))
-            .map(str::to_owned)
-            .collect(),
+        returns: returns.iter().filter_map(|picking| picking.text("name")).map(str::to_owned).collect(),
         parcels,
     }
 }
@@ -114,7 +111,7 @@ fn is_service(line: &Json) -> bool {
     text(line, &["product_id", "type"]) != Some("consu")
 }
 
-fn sold_line(line: &Json, parcels: &[Parcel]) -> Option<SoldLine> {
+fn sold_line(line: &Json, parcels: &[Parcel], returns: &[i64]) -> Option<SoldLine> {
     let product = id(line, &["product_id", "id"]);
     let moves = records(line, "move_ids");
     // The moves of a kit are those of its components.
@@ -127,6 +124,7 @@ fn sold_line(line: &Json, parcels: &[Parcel]) -> Option<SoldLine> {
         sku: text(line, &["product_id", "default_code"]).map(str::to_owned),
         qty: quantity(line, "product_uom_qty")?,
         is_service: is_service(line),
+        returned: done.clone().filter(|(picking, _)| !is_kit && returns.contains(picking)).map(|(_, qty)| qty).sum(),
         moves: done.filter(|(picking, _)| parcels.iter().any(|parcel| parcel.id == *picking)).collect(),
         kits_delivered: is_kit.then(|| quantity(line, "qty_delivered").unwrap_or_default()),
     })

@@ -75,6 +75,10 @@ impl Driver for OdooDriver {
         true
     }
 
+    fn follows_ledger(&self) -> bool {
+        true
+    }
+
     fn cancel_may_overtake_payment(&self) -> bool {
         true
     }
@@ -134,7 +138,7 @@ impl Session<'_> {
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
         }
-        if !delivery.content.has_refunded_goods {
+        if !has_credited_goods(delivery) {
             sale::rounding(&sale, order)?;
         }
         Ok(Some(Receipt::already_there(sale::name(&sale))))
@@ -271,6 +275,11 @@ fn accepted(reply: Reply, what: &str) -> Result<(), Failure> {
 /// A decimal as a JSON number, which `write` needs where an import takes text.
 fn number(decimal: &impl ToString) -> serde_json::Value {
     serde_json::from_str(&decimal.to_string()).expect("a decimal is a JSON number")
+}
+
+/// Whether refunds may have lowered the quantities of the sale.
+fn has_credited_goods(delivery: &Outgoing) -> bool {
+    delivery.ledger.as_ref().is_some_and(|ledger| ledger.goods().any(|(_, goods)| !goods.credited.is_zero()))
 }
 
 fn gone() -> Failure {

@@ -18,6 +18,9 @@ use super::{SALE, Session, no_id, value};
 impl Session<'_> {
     /// Looks up the refund's sale. It counts as delivered once it has reached the target state.
     pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        if refund::only_repays(delivery) {
+            return Ok(None);
+        }
         let credit = refund::read(delivery)?;
         let sale = self.find(&refund::reference(&credit.refund_id)).await?;
         let Some(sale) = sale else { return Ok(None) };
@@ -26,6 +29,9 @@ impl Session<'_> {
     }
 
     pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        if refund::only_repays(delivery) {
+            return Ok(Receipt::NOTHING_TO_CREDIT);
+        }
         let credit = refund::read(delivery)?;
         let reference = refund::reference(&credit.refund_id);
         let order = negative(&credit);

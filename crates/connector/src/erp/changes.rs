@@ -49,7 +49,7 @@ pub struct ChangedSale {
     pub lines: Vec<SoldLine>,
     /// Everything that has left the warehouse.
     pub parcels: Vec<Parcel>,
-    /// The ERP's numbers of the returns that it has received.
+    /// The ERP's numbers of the returns that it has received, oldest first.
     pub returns: Vec<String>,
 }
 
@@ -68,6 +68,8 @@ pub struct SoldLine {
     pub is_service: bool,
     /// The quantity in each parcel, by parcel id. For a kit these are its components.
     pub moves: Vec<(i64, Decimal)>,
+    /// The quantity that has come back. Zero for a kit, whose `kits_delivered` counts returns.
+    pub returned: Decimal,
     /// For a kit, how many complete ones the ERP counts as delivered.
     pub kits_delivered: Option<Decimal>,
 }
@@ -166,6 +168,17 @@ impl SoldLine {
             Some(kits) => parcel.is_none().then_some(kits),
             None => moves.try_fold(Decimal::ZERO, |sum, (_, qty)| sum.checked_add(*qty)),
         };
+        self.in_unit_of(line, qty)
+    }
+
+    /// What the customer has, in the order line's unit: all parcels, including replacements, less
+    /// the returns.
+    #[must_use]
+    pub fn kept(&self, line: &OrderLine) -> Decimal {
+        (self.shipped(None, line) - self.in_unit_of(line, Some(self.returned))).max(Decimal::ZERO)
+    }
+
+    fn in_unit_of(&self, line: &OrderLine, qty: Option<Decimal>) -> Decimal {
         let convert = |qty: Decimal| qty.checked_mul(line.qty)?.checked_div(self.qty);
         let qty = if counts_pieces(&line.unit) { qty } else { qty.and_then(convert) };
         qty.unwrap_or_default().round_dp(6).normalize()

@@ -5,12 +5,16 @@
 
 use model::body::{Body, Field};
 use model::json::Json;
+use model::ledger::RefundEntry;
+use model::money::exact;
 use model::order::Order;
 use model::payment::Payment;
-use model::refund::Refund;
+use model::refund::{Refund, RefundedLine};
 use model::time::{Timestamp, from_rfc3339};
+use rust_decimal::Decimal;
 
 use super::MessageType;
+use super::value::records;
 
 /// The fields of a payload that follow `type`, `reference`, `orderId` and `occurredAt`.
 pub type Fields = Vec<(&'static str, Json)>;
@@ -23,10 +27,9 @@ pub fn export(order: &Order) -> Fields {
 
 /// A stored export with the order as it is now, for the lookup of `erp reconcile`.
 #[must_use]
-pub fn updated_export(export: Json, order: &Order, has_refunded_goods: bool) -> Json {
+pub fn updated_export(export: Json, order: &Order) -> Json {
     let mut fields = export.fields_except("order");
     fields.push(("order".into(), order.to_json()));
-    fields.push(("hasRefundedGoods".into(), Json::Bool(has_refunded_goods)));
     Json::Object(fields)
 }
 
@@ -51,8 +54,6 @@ pub enum Notice<'a> {
         order: &'a Order,
         /// The order before the change.
         previous: &'a Order,
-        /// See [`Content::has_refunded_goods`].
-        has_refunded_goods: bool,
         /// Whether the change ends the order's wait for its payment.
         releases_hold: bool,
     },
@@ -76,10 +77,10 @@ pub enum Notice<'a> {
 pub struct RefundNotice<'a> {
     /// Our id of the refund.
     pub refund_id: &'a str,
-    /// The refund as the shop reported it.
-    pub refund: &'a Refund,
+    /// The refund, with what it credits and repays.
+    pub refund: &'a RefundEntry,
     /// The order's other refunds. Their reasons may hold personal data, and are not sent.
-    pub earlier: &'a [Refund],
+    pub earlier: &'a [RefundEntry],
     /// The order with all its lines.
     pub order: &'a Order,
 }
@@ -104,10 +105,9 @@ impl Notice<'_> {
         match self {
             Notice::OrderCancelled { reason } => Vec::from_iter(reason.map(|reason| ("reason", reason.into()))),
             Notice::OrderReopened { order, held } => vec![("order", order.to_json()), ("held", Json::Bool(held))],
-            Notice::OrderAmended { order, previous, has_refunded_goods, releases_hold } => vec![
+            Notice::OrderAmended { order, previous, releases_hold } => vec![
                 ("order", order.to_json()),
                 ("previous", previous.to_json()),
-                ("hasRefundedGoods", Json::Bool(has_refunded_goods)),
                 ("releasesHold", Json::Bool(releases_hold)),
             ],
             Notice::PaymentReceived { payment_id, payment, released_order } => {
@@ -130,8 +130,8 @@ impl Notice<'_> {
 impl RefundNotice<'_> {
     fn fields(self) -> Fields {
         let mut with_id = vec![("refundId".into(), self.refund_id.into())];
-        with_id.extend(self.refund.to_json().fields_except("refundId"));
-        let earlier = self.earlier.iter().map(|refund| without_reason(refund).to_json());
+        with_id.extend(with_split(self.refund).fields_except("refundId"));
+        let earlier = self.earlier.iter().map(|entry| with_split(&without_reason(entry)));
         vec![
             ("refund", Json::Object(with_id)),
             ("earlierRefunds", Json::Array(earlier.collect())),
@@ -140,8 +140,27 @@ impl RefundNotice<'_> {
     }
 }
 
-fn without_reason(refund: &Refund) -> Refund {
-    Refund { reason: None, ..refund.clone() }
+fn without_reason(entry: &RefundEntry) -> RefundEntry {
+    RefundEntry { refund: Refund { reason: None, ..entry.refund.clone() }, ..entry.clone() }
+}
+
+/// A refund as it was reported, followed by what it credits and repays.
+fn with_split(entry: &RefundEntry) -> Json {
+    let amount = |amount: Decimal| Json::from(amount.normalize().to_string());
+    let mut fields = entry.refund.to_json().fields_except("");
+    fields.extend([
+        ("creditedAmount".into(), amount(entry.credited())),
+        ("repaidAmount".into(), amount(entry.split.repaid)),
+        ("creditedItems".into(), Json::Array(entry.split.items.iter().map(RefundedLine::to_json).collect())),
+    ]);
+    Json::Object(fields)
+}
+
+/// A stored refund as far as it is a credit. One from before version 0.3 is all credit.
+fn credit(stored: &Json) -> Option<Refund> {
+    let refund = Refund::read(stored)?;
+    let Some(amount) = stored.text("creditedAmount") else { return Some(refund) };
+    Some(Refund { amount: exact(amount)?, items: Vec::load(stored.get("creditedItems"))?, ..refund })
 }
 
 /// A stored payload, parsed. A part is `None` if it is unreadable or absent. Any part can be absent,
@@ -160,15 +179,13 @@ pub struct Content {
     pub payment: Option<Payment>,
     /// Our id of the refund.
     pub refund_id: Option<String>,
-    /// The refund that is created or withdrawn.
+    /// The refund that is created or withdrawn, as far as it is a credit. Its amount is zero if it
+    /// only repays.
     pub refund: Option<Refund>,
-    /// The order's other refunds. Empty if the payload names none.
+    /// The order's other refunds, likewise. Empty if the payload names none.
     pub earlier_refunds: Option<Vec<Refund>>,
     /// Whether a reopened order still waits for its payment.
     pub held: bool,
-    /// Whether goods of the order were refunded, so that its sale may have lower quantities. Only
-    /// an amendment and the lookup of `erp reconcile` say so.
-    pub has_refunded_goods: bool,
     /// Whether this payment or amendment ends the order's wait for its payment. The payload then
     /// includes the order.
     pub releases_hold: bool,
@@ -187,10 +204,9 @@ impl Content {
             payment_id: id("payment", "paymentId"),
             payment: payload.get("payment").and_then(Payment::read),
             refund_id: id("refund", "refundId"),
-            refund: payload.get("refund").and_then(Refund::read),
-            earlier_refunds: Vec::load(payload.get("earlierRefunds")),
+            refund: payload.get("refund").and_then(credit),
+            earlier_refunds: records(payload, "earlierRefunds").iter().map(credit).collect(),
             held: flag("held"),
-            has_refunded_goods: flag("hasRefundedGoods"),
             releases_hold: flag("releasesHold"),
         }
     }
@@ -204,33 +220,46 @@ mod tests {
         T::read(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
     }
 
+    fn partly_repaid() -> RefundEntry {
+        let refund = body(r#"{"orderId":"o","amount":"1","currency":"EUR","reason":"late"}"#);
+        RefundEntry { id: None, refund, split: body(r#"{"repaid":"0.25","waived":"0"}"#) }
+    }
+
+    #[test]
+    fn a_stored_refund_is_read_as_its_credit() {
+        let entry = partly_repaid();
+        assert_eq!(credit(&with_split(&entry)), entry.credit());
+        assert_eq!(credit(&entry.refund.to_json()), Some(entry.refund), "a payload of version 0.2");
+    }
+
     #[test]
     fn the_stored_json_of_each_notice_is_stable() {
         let order: &Order = &body(r#"{"customerId":"c","currency":"EUR"}"#);
         let payment = &body(r#"{"orderId":"o","amount":"2","currency":"EUR","method":"cod"}"#);
-        let refunds: [Refund; 1] = [body(r#"{"orderId":"o","amount":"1","currency":"EUR","reason":"late"}"#)];
+        let refunds = [partly_repaid()];
         let refund = RefundNotice { refund_id: "r", refund: &refunds[0], earlier: &refunds, order };
         let paid = |released_order| Notice::PaymentReceived { payment_id: "p", payment, released_order };
-        let amended = Notice::OrderAmended { order, previous: order, has_refunded_goods: true, releases_hold: false };
+        let amended = Notice::OrderAmended { order, previous: order, releases_hold: false };
         for (notice, expected) in [
             (Notice::OrderCancelled { reason: None }, "{}"),
             (Notice::OrderCancelled { reason: Some("late") }, r#"{"reason":"late"}"#),
             (Notice::OrderReopened { order, held: false }, r#"{"order":ORDER,"held":false}"#),
-            (amended, r#"{"order":ORDER,"previous":ORDER,"hasRefundedGoods":true,"releasesHold":false}"#),
+            (amended, r#"{"order":ORDER,"previous":ORDER,"releasesHold":false}"#),
             (paid(None), r#"{"payment":PAYMENT}"#),
             (paid(Some(order)), r#"{"payment":PAYMENT,"releasesHold":true,"order":ORDER}"#),
             (
                 Notice::RefundCreated(refund),
-                r#"{"refund":{"refundId":"r",REFUND,"reason":"late"},"earlierRefunds":[{REFUND}],"order":ORDER}"#,
+                r#"{"refund":{"refundId":"r",REFUND,"reason":"late",SPLIT},"earlierRefunds":[{REFUND,SPLIT}],"order":ORDER}"#,
             ),
             (
                 Notice::RefundWithdrawn(refund),
-                r#"{"refund":{"refundId":"r",REFUND},"earlierRefunds":[{REFUND}],"order":ORDER}"#,
+                r#"{"refund":{"refundId":"r",REFUND,SPLIT},"earlierRefunds":[{REFUND,SPLIT}],"order":ORDER}"#,
             ),
         ] {
             let expected = expected
                 .replace("ORDER", &order.to_json().to_string())
                 .replace("PAYMENT", r#"{"paymentId":"p","amount":"2","currency":"EUR","method":"cod"}"#)
+                .replace("SPLIT", r#""creditedAmount":"0.75","repaidAmount":"0.25","creditedItems":[]"#)
                 .replace("REFUND", r#""orderId":"o","amount":"1","currency":"EUR""#);
             let fields = notice.fields().into_iter().map(|(name, value)| (name.into(), value));
             assert_eq!(Json::Object(fields.collect()).to_string(), expected);

@@ -21,13 +21,19 @@ const MAX_TAXES: usize = 20;
 pub struct CreditNote {
     /// Our id of the refund.
     pub refund_id: String,
-    /// The refund as the shop reported it.
+    /// The refund, as far as it is a credit.
     pub refund: Refund,
     /// The order's other refunds.
     pub earlier: Vec<Refund>,
     /// What is credited. A line that the refund names keeps its `lineId`, and has the quantity
     /// returned, or 1 if only money is.
     pub order: Order,
+}
+
+/// Whether the refund of a message only returns an overpayment, and so gets no credit note.
+#[must_use]
+pub fn only_repays(delivery: &Outgoing) -> bool {
+    delivery.content.refund.as_ref().is_some_and(|credit| credit.amount.is_zero())
 }
 
 /// Builds the credit note from a refund message, which includes the order and earlier refunds.
@@ -57,7 +63,7 @@ fn credited_order(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<
         return Err(Failure::Conflict(text));
     }
     let mut credited = Vec::new();
-    for earlier in earlier {
+    for earlier in earlier.iter().filter(|earlier| !earlier.amount.is_zero()) {
         credited.extend(lines(earlier, order, &credited));
     }
     let items = lines(refund, order, &credited);
