@@ -38,6 +38,12 @@ pub fn capabilities(db: &mut Db, tenant_id: &TenantId) -> Result<Capabilities, D
     Ok(driver.map(|driver| driver.capabilities()).unwrap_or_default())
 }
 
+/// Whether a tenant's ERP gets the order's current ledger with each attempt.
+pub fn follows_ledger(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
+    let driver = connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
+    Ok(driver.is_some_and(|driver| driver.follows_ledger()))
+}
+
 /// The connectors of all supported shop platforms.
 pub const SHOPS: &[&dyn ShopConnector] = &[&woocommerce::WooCommerce];
 

@@ -39,9 +39,10 @@ use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
 use crate::on_db;
+use crate::order::ledger;
 use crate::problem::{Code, Links};
 use crate::store::order::{self, Fulfilment, Status, order_path};
-use crate::store::shipment::{self, Ledger, ShipmentRow};
+use crate::store::shipment::{self, ShipmentRow};
 
 /// Create an order
 ///
@@ -396,6 +397,7 @@ struct Row {
     erp_reference: Option<String>,
     paid_amount: String,
     refunded_amount: String,
+    #[diesel(deserialize_as = order::StoredFulfilment)]
     fulfilment: Fulfilment,
     document: String,
     version: i64,
@@ -463,10 +465,8 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         let Some(order) = row else { return Ok(None) };
         let lines = order::lines(db, tenant_id, order_id)?;
         let shipped = load_shipments(db, tenant_id, slice::from_ref(&order))?;
-        let open_items = match order.fulfilment {
-            Fulfilment::Partly => shipments::open_items(&lines, &Ledger::load(db, tenant_id, order_id)?)?,
-            Fulfilment::Open | Fulfilment::Shipped => Vec::new(),
-        };
+        let Some(row) = order::find(db, tenant_id, order_id)? else { return Ok(None) };
+        let open_items = shipments::open_items(&ledger::load(db, tenant_id, &row)?);
         Ok(Some((order.version, to_json(&OrderView { open_items, ..order.view(Some(&lines), shipped)? }))))
     })
 }

@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
-use model::order::OrderLine;
+use model::ledger::{Fulfilment, Ledger};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -23,8 +23,8 @@ use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
 use crate::problem::{Code, Links};
-use crate::store::order::{self, order_path};
-use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow};
+use crate::store::order::order_path;
+use crate::store::shipment::{self, Shipment, ShipmentRow};
 
 /// Record a shipment
 ///
@@ -207,17 +207,15 @@ pub(super) struct OpenItem {
     qty: String,
 }
 
-/// The unshipped quantities of a partly shipped order, from its stored lines.
-pub(super) fn open_items(lines: &[String], ledger: &Ledger) -> Result<Vec<OpenItem>, DbError> {
-    let mut open = Vec::new();
-    for line in lines {
-        let line: OrderLine = order::read(line)?;
-        let qty = ledger.open_of(&line);
-        if !qty.is_zero() {
-            open.push(OpenItem { line_id: line.line_id, sku: line.sku, qty: qty.normalize().to_string() });
-        }
-    }
-    Ok(open)
+/// The unshipped quantities of an order, if it is partly shipped.
+pub(super) fn open_items(ledger: &Ledger) -> Vec<OpenItem> {
+    let open = ledger.goods().filter(|(_, goods)| ledger.fulfilment == Fulfilment::Partly && !goods.open().is_zero());
+    open.map(|(line, goods)| OpenItem {
+        line_id: line.line_id.clone(),
+        sku: line.sku.clone(),
+        qty: goods.open().normalize().to_string(),
+    })
+    .collect()
 }
 
 const EXAMPLE_ID: &str = "shp_019adb5a34c27f10b6c9f1b0d5a1e9c4";

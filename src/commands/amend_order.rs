@@ -1,9 +1,10 @@
 //! `orders.amend`: replaces the content of an order that the ERP already has, and queues the
-//! change. If the ERP rejects it, because goods have shipped for example, the order keeps the new
-//! content and gets the issue `change_rejected` with both values.
+//! change. If the ERP rejects it, or cannot change a sale at all, the order keeps the new content
+//! and gets the issue `change_rejected` with both values.
 //!
 //! This command has no route. Like `orders.put`, it takes the whole order and needs `If-Match`.
 
+use model::ledger::Event;
 use model::order::Order;
 use model::order::id::ORDER_ID;
 
@@ -11,17 +12,13 @@ use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::Body;
 use crate::commands::precondition::Precondition;
-use crate::connectors::{self, Notice};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::of_erp;
-use crate::order::lifecycle;
-use crate::outbox;
+use crate::order::Update;
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change, Fulfilment, OrderRow, Status};
-use crate::store::shipment::Ledger;
+use crate::store::order::{self, OrderRow};
 
 /// The new content of an exported order, and the version that it is based on.
 #[derive(Clone, Debug)]
@@ -51,33 +48,19 @@ impl Command for AmendOrder {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = &tx.request.tenant_id;
         let row = lock_order(tx, &self.order_id)?;
-        self.check_amendable(tx, &row)?;
+        self.check_amendable(&row)?;
+        let update = Update::new(tx.db, &tx.request.tenant_id, &row, Event::Amended(self.order))?;
         check_message_limit(tx, &row)?;
-        let previous = order::whole(tx.db, tenant_id, &row)?;
-        let ledger = Ledger::load(tx.db, tenant_id, &row.order_id)?;
-
-        let has_refunded_goods =
-            ledger.has_refunded_goods() || lifecycle::has_pending_withdrawal(tx.db, tenant_id, &row)?;
-        let held = row.held && self.order.waits_for_payment();
-        let releases_hold = row.held && !held;
-        let notice =
-            Notice::OrderAmended { order: &self.order, previous: &previous, has_refunded_goods, releases_hold };
-        let has_message = outbox::enqueue_notice(tx.db, cause(tx), &row, notice)?;
-        order::replace(tx.db, &row, &new_order(tx, &row.order_id, &self.order))?;
-        // An order of virtual products may have goods now. If not, the next poll finishes it again.
-        let has_new_lines = self.order.items.len() > previous.items.len();
-        let fulfilment = (has_new_lines && ledger.shipments.is_empty()).then_some(Fulfilment::Open);
-        let change = Change { status: Some(Status::Confirmed), held: Some(held), fulfilment, ..Change::default() };
-        order::change(tx.db, tenant_id, &row, &change, tx.now)?;
-        of_erp::review_money(tx.db, tenant_id, &row.order_id)?;
-        Ok(order_output(row.order_id, Status::Confirmed, has_message))
+        let has_message = update.notify_erp(tx.db, cause(tx))?;
+        order::replace(tx.db, &row, &new_order(tx, &row.order_id, &update.after().order))?;
+        update.save(tx.db, tx.now)?;
+        Ok(order_output(self.order_id, update.status(), has_message))
     }
 }
 
 impl AmendOrder {
-    fn check_amendable(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<(), CommandError> {
+    fn check_amendable(&self, old: &OrderRow) -> Result<(), CommandError> {
         let is_current =
             matches!(&self.precondition, Precondition::Version(tags) if tags.contains(&old.version.to_string()));
         let (code, detail) = if !is_current {
@@ -85,14 +68,8 @@ impl AmendOrder {
         } else if old.channel != self.order.channel_or_empty() || old.external_order_id != self.order.external_order_id
         {
             (Code::OrderIdentityFixed, "The order has a different channel or externalOrderId.")
-        } else if old.status != Status::Confirmed {
-            (Code::OrderNotReplaceable, "Only an order that the ERP has can be amended.")
         } else if old.erased_at.is_some() {
             (Code::OrderNotReplaceable, "The order's personal data was erased, so it can no longer change.")
-        } else if old.currency != self.order.currency {
-            (Code::CurrencyMismatch, "The currency of an exported order cannot change.")
-        } else if !connectors::capabilities(tx.db, &tx.request.tenant_id)?.amends {
-            (Code::OrderNotReplaceable, "This kind of ERP cannot change an order.")
         } else {
             return Ok(());
         };

@@ -2,6 +2,7 @@
 //! withdrawn in the same transaction. Otherwise a cancellation is queued, which the ERP may
 //! decline.
 
+use model::ledger::{Event, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
@@ -13,11 +14,11 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::lifecycle;
+use crate::order::{Update, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::store::connection;
-use crate::store::order::{self, CancelledBy, Change, OrderRow, Status};
+use crate::store::order::{CancelledBy, OrderRow, Status};
 use crate::store::stock::reservation;
 
 /// Every declined cancellation leaves an outbox message. Other commands stop at half this limit, so
@@ -56,24 +57,13 @@ impl Command for CancelOrder {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
-        match order.status {
-            Status::Confirmed
-                if outbox::count_of_order(tx.db, &tx.request.tenant_id, &order.order_id)? >= MAX_MESSAGES =>
-            {
-                let detail = format!("The order has reached {MAX_MESSAGES} outbox messages. Cancel it in the ERP.");
-                return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
-            }
-            Status::Accepted | Status::Confirmed => {}
-            // The rejection is still open, and cancelling resolves it.
-            Status::Rejected if order.has_open_rejection() => {}
-            Status::Cancelled | Status::Cancelling => {
-                let detail = format!("The order is already {}.", order.status);
-                return Err(Problem::about_order(Code::OrderAlreadyCancelled, detail, &order.order_id).into());
-            }
-            Status::Rejected => {
-                let detail = "An operator has already abandoned the order, and the ERP does not have it.";
-                return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
-            }
+        let tenant_id = &tx.request.tenant_id;
+        let is_shop = [&order.client_id, &order.channel].contains(&&tx.request.client_id);
+        let by = if is_shop { CancelledBy::Shop } else { CancelledBy::Operator };
+        let mut update = Update::new(tx.db, tenant_id, &order, Event::State(StateEvent::Withdrawn(by)))?;
+        if order.state().is_in_erp() && outbox::count_of_order(tx.db, tenant_id, &order.order_id)? >= MAX_MESSAGES {
+            let detail = format!("The order has reached {MAX_MESSAGES} outbox messages. Cancel it in the ERP.");
+            return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
         }
         let notice = Notice::OrderCancelled { reason: self.reason.as_deref() };
         let is_queued = !withdraw(tx, &order)? && outbox::enqueue_notice(tx.db, cause(tx), &order, notice)?;
@@ -87,17 +77,17 @@ impl Command for CancelOrder {
                 tx.now,
             )?;
         }
-        let state = if is_queued { Status::Cancelling } else { Status::Cancelled };
-        let is_shop = [&order.client_id, &order.channel].contains(&&tx.request.client_id);
-        let cancelled_by = if is_shop { CancelledBy::Shop } else { CancelledBy::Operator };
-        let change = Change { status: Some(state), cancelled_by: Some(Some(cancelled_by)), ..Change::default() };
-        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
+        if is_queued {
+            let requested = Event::State(StateEvent::CancelRequested(by));
+            update = Update::of_ledger(tx.db, tenant_id, &order, update.before().clone(), requested)?;
+        }
+        update.save(tx.db, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         let has_message = is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);
         if !is_shop {
             audit(tx, "cancel", &order.order_id, None, self.reason.as_deref())?;
         }
-        Ok(order_output(order.order_id, state, has_message))
+        Ok(order_output(self.order_id, update.status(), has_message))
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! This command has no route. The ERP poller submits it.
 
+use model::ledger::{Event, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
@@ -10,9 +11,9 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::lifecycle;
-use crate::problem::{Code, Problem};
-use crate::store::order::{self, CancelledBy, Change, Status};
+use crate::order::{Update, lifecycle};
+use crate::problem::Problem;
+use crate::store::order::Status;
 use crate::store::stock::reservation;
 
 /// The order that was cancelled in the ERP.
@@ -38,14 +39,9 @@ impl Command for CancelledAtErp {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
-        if order.status == Status::Cancelled {
-            let detail = "The order is already cancelled.";
-            return Err(Problem::about_order(Code::OrderAlreadyCancelled, detail, &order.order_id).into());
-        }
         // A cancellation that is still queued for the ERP will find nothing left to do.
-        let cancelled_by = Some(Some(CancelledBy::Erp));
-        let change = Change { status: Some(Status::Cancelled), cancelled_by, ..Change::default() };
-        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
+        Update::new(tx.db, &tx.request.tenant_id, &order, Event::State(StateEvent::CancelledInErp))?
+            .save(tx.db, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         let has_message = lifecycle::announce_cancellation(tx.db, cause(tx), &order)?;
         Ok(order_output(order.order_id, Status::Cancelled, has_message))

@@ -12,12 +12,13 @@ use super::put_order::PutOrder;
 use super::{Command, Method, Spec, audit, lock_order};
 use crate::body::{Body, Text, Violation, code};
 use crate::commands::precondition::Precondition;
+use crate::connectors;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::problem::Problem;
-use crate::store::order::{self, Status};
+use crate::problem::{Code, Problem};
+use crate::store::order::{self};
 
 /// The corrected address, and the version of the order that it is based on.
 #[derive(Clone, Debug)]
@@ -86,7 +87,11 @@ impl Command for CorrectAddress {
             let unchanged = Violation::new("/address", code::NOT_UNIQUE, "The order already has this address.");
             return Err(Problem::invalid(vec![unchanged]).into());
         }
-        let output = if row.status == Status::Confirmed {
+        let output = if row.state().is_in_erp() {
+            if !connectors::capabilities(tx.db, &tx.request.tenant_id)?.amends {
+                let detail = "This kind of ERP cannot change an order.";
+                return Err(Problem::about_order(Code::OrderNotReplaceable, detail, &order_id).into());
+            }
             AmendOrder { order_id, precondition, order: Box::new(order) }.execute(tx)?
         } else {
             PutOrder { order_id, precondition, order }.execute(tx)?

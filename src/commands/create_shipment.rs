@@ -1,5 +1,7 @@
 //! `shipments.create`: records that all or part of an order has shipped, and notifies the shop.
 
+use model::ledger::{Event, Ledger};
+
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
 use crate::connectors::ShopMessage;
@@ -7,11 +9,10 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::lifecycle;
+use crate::order::{Update, ledger, lifecycle};
 use crate::problem::{Code, Links, Problem};
-use crate::store::order::{self, Change, Fulfilment, OrderRow};
-use crate::store::refund;
-use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow};
+use crate::store::order::{Fulfilment, OrderRow};
+use crate::store::shipment::{self, Shipment, ShipmentRow};
 
 /// The limit per order, because every read of an order loads all its shipments.
 const MAX_SHIPMENTS: usize = 100;
@@ -42,7 +43,10 @@ impl Command for CreateShipment {
         let tenant_id = &tx.request.tenant_id;
         let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
         self.reject_duplicate(&order, &known)?;
-        let (shipment, fulfilment) = self.with_items(tx, &order, &known)?;
+        let ledger = ledger::load(tx.db, tenant_id, &order)?;
+        let (shipment, is_last) = self.with_items(&order, &ledger)?;
+        let event = Event::Shipped(Shipment { last: Some(is_last), ..shipment.clone() });
+        let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
         let shipment_id = format!("shp_{}", uuid::Uuid::now_v7().simple());
         let row = ShipmentRow {
             tenant_id: tenant_id.clone(),
@@ -56,9 +60,8 @@ impl Command for CreateShipment {
             updated_at: tx.now,
         };
         shipment::insert(tx.db, row)?;
-        let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
-        order::change(tx.db, tenant_id, &order, &change, tx.now)?;
-        let message = ShopMessage::Shipped { fulfilment: fulfilment.into(), shipment };
+        update.save(tx.db, tx.now)?;
+        let message = ShopMessage::Shipped { fulfilment: update.after().fulfilment, shipment };
         let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
         Ok(CommandOutput { has_message, ..output(201, shipment_id, order.order_id) })
     }
@@ -94,39 +97,25 @@ impl CreateShipment {
         Err(Problem { links, ..problem }.into())
     }
 
-    /// The shipment with its items filled in, and the order's resulting fulfilment.
-    fn with_items(
-        self,
-        tx: &mut Tx<'_>,
-        order: &OrderRow,
-        known: &[ShipmentRow],
-    ) -> Result<(Shipment, Fulfilment), CommandError> {
+    /// The shipment with its items filled in, and whether nothing is left to ship after it.
+    fn with_items(self, order: &OrderRow, ledger: &Ledger) -> Result<(Shipment, bool), CommandError> {
         let too_much = |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
         let had_shipped = order.fulfilment == Fulfilment::Shipped;
         if had_shipped && self.0.last.is_none() {
             return Err(too_much("The order has already shipped in full. Record a replacement with 'last'.").into());
         }
-        let tenant_id = &tx.request.tenant_id;
-        let content = order::whole(tx.db, tenant_id, order)?;
-        let refunds = if order.refunded_amount == "0" {
-            Vec::new()
-        } else {
-            refund::of_order(tx.db, tenant_id, &order.order_id)?
-        };
-        let ledger = Ledger { shipments: shipment::read(known)?, refunds: refund::read(&refunds)? };
-        let (items, is_last) = shipment::taken(&content, &ledger, &self.0).map_err(|details| {
+        let (items, is_last) = shipment::taken(ledger, &self.0).map_err(|details| {
             let detail = "The lines in 'details' exceed their open quantity.";
             Problem { details, ..too_much(detail) }
         })?;
         let all_items = items.len() + ledger.shipments.iter().map(|shipment| shipment.items.len()).sum::<usize>();
         // The shipment that finishes the order is always accepted.
-        if (had_shipped || !is_last) && (known.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
+        if (had_shipped || !is_last) && (ledger.shipments.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
             let detail = format!(
                 "An order can have {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Record the rest as one shipment without 'items'."
             );
             return Err(too_much(&detail).into());
         }
-        let fulfilment = if had_shipped || is_last { Fulfilment::Shipped } else { Fulfilment::Partly };
-        Ok((Shipment { items, ..self.0 }, fulfilment))
+        Ok((Shipment { items, ..self.0 }, is_last))
     }
 }

@@ -4,6 +4,7 @@
 //! This command has no route. The ERP poller submits it, and so does the inbox when a shipped order
 //! can be completed in the shop only after a later payment or refund.
 
+use model::ledger::Event;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
@@ -13,9 +14,8 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::lifecycle;
-use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change, Fulfilment, Status};
+use crate::order::{Update, lifecycle};
+use crate::problem::Problem;
 
 /// The order that has nothing left to ship.
 #[derive(Clone, Debug)]
@@ -40,13 +40,9 @@ impl Command for FulfilOrder {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
-        if !matches!(order.status, Status::Accepted | Status::Confirmed) {
-            let detail = format!("The order is {}.", order.status);
-            return Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into());
-        }
+        let update = Update::new(tx.db, &tx.request.tenant_id, &order, Event::Fulfilled)?;
         check_message_limit(tx, &order)?;
-        let change = Change { fulfilment: Some(Fulfilment::Shipped), ..Change::default() };
-        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
+        update.save(tx.db, tx.now)?;
         let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &ShopMessage::Fulfilled)?;
         Ok(order_output(order.order_id, order.status, has_message))
     }

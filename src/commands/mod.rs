@@ -24,6 +24,7 @@ pub mod create_refund;
 pub mod create_reservation;
 pub mod create_shipment;
 pub mod fulfil_order;
+pub mod hold_order;
 pub mod key_expiry;
 pub mod limits;
 pub mod pause_connection;

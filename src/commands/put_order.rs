@@ -1,6 +1,7 @@
 //! `orders.put`: creates or replaces an order with an id that the client chose. A required
 //! precondition says which, so that no client overwrites a version it has not seen.
 
+use model::ledger::Event;
 use model::order::Order;
 use model::order::id::{ORDER_ID, may_be_chosen};
 
@@ -15,12 +16,11 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::money::exact;
-use crate::order::rejected;
+use crate::order::{Update, rejected};
 use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::store::connection;
-use crate::store::order::{self, Fulfilment, OrderRow, Status};
+use crate::store::order::{self, OrderRow, Status};
 
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]
@@ -91,13 +91,15 @@ impl PutOrder {
             return Err(self.failed(self.mismatch_reason()));
         }
         self.check_replaceable(&old)?;
+        let update = Update::new(tx.db, &tx.request.tenant_id, &old, Event::Replaced(Box::new(self.order.clone())))?;
         check_message_limit(tx, &old)?;
         let has_message = if old.status == Status::Rejected {
             rejected::reexport(tx, &old, &self.order)?
         } else {
             self.replace_before_export(tx, &old)?
         };
-        Ok(output(self.order_id, 200, Status::Accepted, has_message))
+        update.save(tx.db, tx.now)?;
+        Ok(output(self.order_id, 200, update.status(), has_message))
     }
 
     /// Replaces an order that has certainly not reached the ERP. Returns whether a message was
@@ -154,7 +156,7 @@ impl PutOrder {
         Ok(stored.to_json().canonical() == self.order.to_json().canonical())
     }
 
-    /// Checks the immutable fields, and that the order's state allows a replacement.
+    /// Checks the immutable fields, and that the order is not erased.
     fn check_replaceable(&self, old: &OrderRow) -> Result<(), Problem> {
         let reject = |code, detail: &str| Err(Problem::about_order(code, detail, &old.order_id));
         if old.channel != self.order.channel_or_empty() || old.external_order_id != self.order.external_order_id {
@@ -165,23 +167,6 @@ impl PutOrder {
                 Code::OrderNotReplaceable,
                 "The order's personal data was erased, so it can no longer change.",
             );
-        }
-        if !matches!(old.status, Status::Accepted | Status::Rejected) {
-            let detail = format!("The order is {}; only accepted and rejected orders can be replaced.", old.status);
-            return reject(Code::OrderNotReplaceable, &detail);
-        }
-        if old.fulfilment != Fulfilment::Open {
-            return reject(Code::OrderNotReplaceable, "The order has already shipped, in part or in full.");
-        }
-        if (old.paid_amount != "0" || old.refunded_amount != "0") && old.currency != self.order.currency {
-            return reject(Code::CurrencyMismatch, "The order has payments or refunds in another currency.");
-        }
-        let gross = self.order.gross();
-        let paid = exact(&old.paid_amount);
-        if gross.zip(paid).is_some_and(|(gross, paid)| gross < paid) {
-            let detail =
-                format!("The total cannot be less than the {} {} already paid.", old.paid_amount, old.currency);
-            return reject(Code::Overpayment, &detail);
         }
         Ok(())
     }

@@ -3,21 +3,21 @@
 //!
 //! This command has no route. The inbox submits it. Released reservations stay released.
 
+use model::ledger::{Event, Ledger, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::body::{Body, Nothing};
-use crate::connectors::{self, MessageType, Notice};
+use crate::connectors::MessageType;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::{IssueCode, of_erp};
-use crate::order::lifecycle;
+use crate::order::{Update, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change, OrderRow, Status};
+use crate::store::order::{self, Change, OrderRow};
 
 /// The order to reopen.
 #[derive(Clone, Debug)]
@@ -43,48 +43,32 @@ impl Command for ReopenOrder {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
         let row = lock_order(tx, &self.order_id)?;
-        let is_new_to_erp = !tx.has_erp || lifecycle::was_never_exported(tx.db, tenant_id, &row)?;
-        check_reopenable(tx, &row, is_new_to_erp)?;
+        let reject = |detail: &str| Err(Problem::about_order(Code::OrderClosed, detail, &row.order_id).into());
+        let is_exported = tx.has_erp && !lifecycle::was_never_exported(tx.db, tenant_id, &row)?;
+        let update = Update::new(tx.db, tenant_id, &row, Event::State(StateEvent::Reopened { is_exported }))?;
+        if row.erased_at.is_some() {
+            return reject("Its personal data was erased.");
+        }
+        if is_exported && update.has_message() && !update.erp.reopens {
+            return reject("This kind of ERP cannot reopen an order.");
+        }
         check_message_limit(tx, &row)?;
-
-        let order = order::whole(tx.db, tenant_id, &row)?;
-        let (status, has_message) = if is_new_to_erp {
-            order::replace(tx.db, &row, &new_order(tx, &row.order_id, &order))?;
-            (
-                Status::Accepted,
-                outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, &row.order_id, &order)?,
-            )
-        } else {
-            let notice = Notice::OrderReopened { order: &order, held: row.held };
-            (Status::Confirmed, outbox::enqueue_notice(tx.db, cause(tx), &row, notice)?)
-        };
-        let change = Change {
-            status: Some(status),
-            cancelled_by: Some(None),
-            reopened_version: Some(row.version),
-            ..Change::default()
-        };
+        let has_message =
+            if is_exported { update.notify_erp(tx.db, cause(tx))? } else { export(tx, &row, update.after())? };
+        update.save(tx.db, tx.now)?;
+        let change = Change { reopened_version: Some(row.version), ..Change::default() };
         order::change(tx.db, tenant_id, &row, &change, tx.now)?;
         lifecycle::withdraw_announcement(tx, &row)?;
-        of_erp::set(tx.db, tenant_id, &row, &[IssueCode::ReopenedInErp], &[])?;
-        of_erp::review_money(tx.db, tenant_id, &row.order_id)?;
-        Ok(order_output(row.order_id, status, has_message))
+        Ok(order_output(self.order_id, update.status(), has_message))
     }
 }
 
-fn check_reopenable(tx: &mut Tx<'_>, order: &OrderRow, is_new_to_erp: bool) -> Result<(), CommandError> {
-    let obstacle = if order.status != Status::Cancelled {
-        "Only a cancelled order can be reopened."
-    } else if order.erased_at.is_some() {
-        "Its personal data was erased."
-    } else if order.refunded_amount != "0" {
-        "It has refunds."
-    } else if is_new_to_erp && tx.has_erp && order.paid_amount != "0" {
-        "Its payment was withdrawn together with it, and would not reach the ERP."
-    } else if !is_new_to_erp && !connectors::capabilities(tx.db, &tx.request.tenant_id)?.reopens {
-        "This kind of ERP cannot reopen an order."
-    } else {
-        return Ok(());
-    };
-    Err(Problem::about_order(Code::OrderClosed, obstacle, &order.order_id).into())
+/// Queues the order and its money for an ERP that has never had them.
+fn export(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<bool, CommandError> {
+    order::replace(tx.db, row, &new_order(tx, &row.order_id, &ledger.order))?;
+    let is_queued = outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, &row.order_id, &ledger.order)?;
+    if is_queued {
+        lifecycle::requeue_money(tx, row, ledger)?;
+    }
+    Ok(is_queued)
 }

@@ -167,8 +167,7 @@ impl Target {
     fn decide_order(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<(Status, bool), DbError> {
         match decision {
             Decision::Retry => {
-                let order = order::whole(tx.db, &tx.request.tenant_id, &self.order)?;
-                let has_message = rejected::reexport(tx, &self.order, &order)?;
+                let has_message = rejected::retry(tx, &self.order)?;
                 lifecycle::fetch_before_export(tx, &self.order)?;
                 return Ok((if has_message { Status::Processing } else { Status::Succeeded }, has_message));
             }

@@ -1,15 +1,21 @@
 //! `deliveries.resolve`: an operator resolves a shop's webhook event that could not be applied
 //! automatically. The decision goes into the audit log.
 
-use super::{Command, Method, Spec};
+use model::ledger::Event;
+
+use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Text, Violations, code};
+use crate::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, Resolution};
+use crate::issues::{self, IssueCode, Resolution, State, of_erp};
 use crate::json::Json;
+use crate::order::{Update, decision, ledger};
 use crate::problem::{Code, Problem};
 use crate::store::audit_log::{self, Entry};
+use crate::store::order::{OrderRow, save_state};
+use crate::store::shop::OrderKey;
 
 /// The path parameter with the id from `GET /v1/stuck`.
 pub const DELIVERY_ID: &str = "deliveryId";
@@ -72,6 +78,8 @@ impl Command for ResolveIssue {
             DeliveryAction::Take => (Resolution::Import, "waiting", "take"),
             DeliveryAction::Done => (Resolution::Close, "done", "done"),
         };
+        let order_id = issues::order_of(tx.db, &request.tenant_id, &self.issue_id)?;
+        let order = order_id.map(|order_id| lock_order(tx, &order_id)).transpose()?;
         if !issues::resolve(tx.db, &request.tenant_id, &self.issue_id, resolution, request.retention.key_retention)? {
             let detail = "There is no open shop issue with this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
@@ -88,14 +96,38 @@ impl Command for ResolveIssue {
             now: tx.now,
         };
         audit_log::record(tx.db, &entry)?;
+        let has_message = match &order {
+            Some(order) if resolution == Resolution::Close => follow_decision(tx, order)?,
+            _ => false,
+        };
         Ok(CommandOutput {
             status: 200,
             state,
             id_field: DELIVERY_ID,
             path: "/v1/stuck".to_owned(),
             id: self.issue_id,
-            order_id: None,
-            has_message: false,
+            order_id: order.filter(|_| has_message).map(|order| order.order_id),
+            has_message,
         })
     }
+}
+
+/// Closed issues are an input of the ledger: their money counts as booked, and an underpaid order
+/// may ship. Returns whether a message was queued.
+fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    let stored = issues::of_order(tx.db, &OrderKey::of_issues(tenant_id, order))?;
+    if stored.iter().any(|(issue, state)| issue.code == IssueCode::PaymentDue && *state == State::Closed) {
+        let update = Update::new(tx.db, tenant_id, order, Event::UnderpaymentAccepted)?;
+        update.save(tx.db, tx.now)?;
+        return Ok(update.notify_erp(tx.db, cause(tx))?);
+    }
+    let ledger = ledger::load(tx.db, tenant_id, order)?;
+    let balance = ledger.balance();
+    if order.paid_and_refunded()? != (balance.paid, balance.refunded) {
+        save_state(tx.db, tenant_id, order, &ledger, tx.now)?;
+    }
+    let erp = connectors::capabilities(tx.db, tenant_id)?;
+    of_erp::update(tx.db, tenant_id, order, |issues| decision::review(issues, &ledger, erp))?;
+    Ok(false)
 }

@@ -1,23 +1,21 @@
 //! `refunds.withdraw`: removes a refund that the shop has deleted. The ERP cancels its credit note
-//! and puts its goods back on the delivery.
+//! and puts its goods back on the delivery, or an operator is asked to.
 //!
 //! This command has no route. The inbox submits it.
 
+use model::ledger::Event;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::body::{Body, Text};
-use crate::connectors::{self, Notice, RefundNotice};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::of_erp;
-use crate::order::lifecycle;
-use crate::outbox;
+use crate::issues::{Issue, of_erp};
+use crate::order::{Update, lifecycle};
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change};
-use crate::store::refund::{self, Refund};
+use crate::store::refund::{self};
 
 /// The refund to withdraw.
 #[derive(Clone, Debug)]
@@ -52,31 +50,21 @@ impl Command for WithdrawRefund {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
         let order = lock_order(tx, &self.order_id)?;
-        let reject = |code, detail: &str| Err(Problem::about_order(code, detail, &order.order_id).into());
-        let mut rows = refund::of_order(tx.db, tenant_id, &order.order_id)?;
-        let place = rows.iter().position(|row| row.external_refund_id.as_ref() == Some(&self.external_refund_id));
-        let Some(row) = place.map(|place| rows.remove(place)) else {
-            return reject(Code::OrderClosed, "The order has no refund with this externalRefundId.");
+        let mut rows = refund::of_order(tx.db, tenant_id, &order.order_id)?.into_iter();
+        let Some(row) = rows.find(|row| row.external_refund_id.as_ref() == Some(&self.external_refund_id)) else {
+            let detail = "The order has no refund with this externalRefundId.";
+            return Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into());
         };
-        if !connectors::capabilities(tx.db, tenant_id)?.withdraws_refunds {
-            return reject(Code::OrderClosed, "This kind of ERP cannot withdraw a refund.");
-        }
-        // An operator could retry the refund after its withdrawal has passed it.
-        if lifecycle::has_dead_letter_refund(tx.db, tenant_id, &order)? {
-            return reject(Code::OrderClosed, "A refund of this order has not reached the ERP.");
-        }
-
-        let withdrawn: Refund = order::read(&row.document)?;
+        let update = Update::new(tx.db, tenant_id, &order, Event::RefundDeleted(row.refund_id.clone()))?;
         refund::delete(tx.db, &row)?;
-        let refunded = (order.paid_and_refunded()?.1 - withdrawn.amount).normalize().to_string();
-        let change = Change { refunded_amount: Some(&refunded), ..Change::default() };
-        order::change(tx.db, tenant_id, &order, &change, tx.now)?;
-        of_erp::review_money(tx.db, tenant_id, &order.order_id)?;
-
-        let others = refund::read(&rows)?;
-        let whole = order::whole(tx.db, tenant_id, &order)?;
-        let notice = RefundNotice { refund_id: &row.refund_id, refund: &withdrawn, earlier: &others, order: &whole };
-        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, Notice::RefundWithdrawn(notice))?;
-        Ok(order_output(order.order_id, order.status, has_message))
+        update.save(tx.db, tx.now)?;
+        let was_unsent = lifecycle::withdraw_unsent_refund(tx, &row)?;
+        if tx.has_erp && !update.has_message() && !was_unsent {
+            let shop_id = order.external_order_id.as_deref().unwrap_or_default();
+            let issue = Issue::refund_deleted(&order.channel, shop_id, &self.external_refund_id);
+            of_erp::update(tx.db, tenant_id, &order, |issues| issues.raise(issue))?;
+        }
+        let has_message = update.notify_erp(tx.db, cause(tx))?;
+        Ok(order_output(self.order_id, update.status(), has_message))
     }
 }

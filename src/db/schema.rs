@@ -103,6 +103,9 @@ diesel::table! {
         held -> Bool,
         cancelled_by -> Nullable<Text>,
         reopened_version -> Nullable<BigInt>,
+        on_hold -> Bool,
+        was_paid_in_full -> Bool,
+        returned -> Nullable<Text>,
     }
 }
 
@@ -288,6 +291,7 @@ diesel::table! {
         external_refund_id -> Nullable<Text>,
         document -> Text,
         created_at -> Timestamp,
+        split -> Nullable<Text>,
     }
 }
 

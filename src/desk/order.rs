@@ -2,6 +2,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use model::ledger::Ledger;
 use model::order::{Address, Order, OrderLine};
 use rust_decimal::Decimal;
 
@@ -23,7 +24,7 @@ use crate::order::history::{self, Event, EventData};
 use crate::problem::Problem;
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, Fulfilment, OrderRow, Status};
-use crate::store::shipment::{Ledger, Shipment};
+use crate::store::shipment::Shipment;
 use crate::store::shop::OrderKey;
 
 /// Each issue has three forms, so only the newest are shown. The others appear as these are resolved.
@@ -145,7 +146,7 @@ fn read(
         totals: totals::of(&order, paid, refunded, is_active),
         transactions: events.iter().filter_map(Transaction::of).collect(),
         lines: timeline::lines(events),
-        ledger: Ledger::load(db, tenant_id, order_id)?,
+        ledger: crate::order::ledger::load(db, tenant_id, &row)?,
         layout,
         entry,
         dead_letters,
@@ -186,7 +187,8 @@ impl Page {
 
     /// The open quantity of a line, if the order is partly shipped.
     fn open(&self, line: &OrderLine) -> Option<Decimal> {
-        let open = self.ledger.open_of(line);
+        let open =
+            if line.kind == model::order::LineKind::Product { self.ledger.goods_of(line).open() } else { 0.into() };
         (self.row.fulfilment == Fulfilment::Partly && !open.is_zero()).then(|| open.normalize())
     }
 

@@ -80,6 +80,7 @@ struct Row {
     held: bool,
     paid_amount: String,
     refunded_amount: String,
+    #[diesel(deserialize_as = order::StoredFulfilment)]
     fulfilment: Fulfilment,
 }
 

@@ -86,6 +86,10 @@ text_enum! {
         ChangeRejected = "change_rejected",
         /// The customer has paid for something that is not delivered.
         PaidNotRefunded = "paid_not_refunded",
+        /// The order was raised after its payment, and the rest is unpaid.
+        PaymentDue = "payment_due",
+        /// The order is not cancelled, and may not ship.
+        GoodsStopped = "goods_stopped",
         /// The ERP will ship nothing more, and goods are neither shipped nor refunded.
         ShortDelivery = "short_delivery",
         /// The ERP has received a return.
@@ -146,7 +150,6 @@ impl IssueCode {
     /// Issues that the poll of the ERP raises and ends.
     pub const POLLED: &[IssueCode] = &[
         IssueCode::ShortDelivery,
-        IssueCode::GoodsReturned,
         IssueCode::CancelledAfterShipping,
         IssueCode::ReopenedInErp,
         IssueCode::ParcelNotRecorded,
@@ -155,9 +158,11 @@ impl IssueCode {
     /// Whether the inbox raises and ends the issue. The others do not depend on a shop's snapshot.
     #[must_use]
     pub fn is_of_inbox(self) -> bool {
-        use IssueCode::{ChangeRejected, PaidNotRefunded, StockRejected, StockUnknown};
-        !IssueCode::POLLED.contains(&self)
-            && !matches!(self, ChangeRejected | PaidNotRefunded | StockUnknown | StockRejected)
+        use IssueCode as C;
+        let is_of_ledger = matches!(self, C::PaidNotRefunded | C::PaymentDue | C::GoodsStopped | C::GoodsReturned);
+        !is_of_ledger
+            && !IssueCode::POLLED.contains(&self)
+            && !matches!(self, C::ChangeRejected | C::StockUnknown | C::StockRejected)
     }
 
     /// Whether the event is still pending, and is retried.
@@ -247,6 +252,19 @@ impl Issue {
     #[must_use]
     pub fn new(code: IssueCode) -> Issue {
         Issue { code, subject: String::new(), params: Params::default() }
+    }
+
+    /// The issue of a refund that the shop has deleted, and whose credit note stays in the ERP.
+    #[must_use]
+    pub fn refund_deleted(channel: &str, external_order_id: &str, refund_id: &str) -> Issue {
+        let subject = refund_subject(channel, external_order_id, &format!("{refund_id}/deleted"));
+        Issue::new(IssueCode::RefundDeleted).subject(&subject).value(refund_id)
+    }
+
+    /// Whether both are the same issue, whatever their parameters.
+    #[must_use]
+    pub fn is(&self, other: &Issue) -> bool {
+        self.code == other.code && self.subject == other.subject
     }
 
     /// Sets the subject.
@@ -390,14 +408,23 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Remove them from the delivery, and make sure that they are credited only once.",
         ),
         C::ChangeRejected => ("The ERP did not apply a change: {value}.", "Make it in the ERP by hand."),
-        C::PaidNotRefunded => ("The customer has paid for something that is not delivered{amount}.", ""),
+        C::PaidNotRefunded => (
+            "The customer has paid for something that is not delivered{amount}.",
+            "Refund that in the shop. If you return it in another way, record it on the order's page.",
+        ),
+        C::PaymentDue => (
+            "The order was raised after its payment, and the rest is unpaid{amount}.",
+            "Collect it and record it on the order's page, or take the change back. Done lets the order ship unpaid.",
+        ),
+        C::GoodsStopped => {
+            ("The order may not ship: {value}.", "Resume it in the shop if it is to be delivered, or cancel it.")
+        }
         C::ShortDelivery => {
             ("The ERP has nothing left to ship, but has not shipped {value}.", "Refund that in the shop, or ship it.")
         }
-        C::GoodsReturned => (
-            "The ERP has received the return {value}.",
-            "Refund or cancel the order in the shop, or send a replacement.",
-        ),
+        C::GoodsReturned => {
+            ("The ERP has received the return {value}.", "Refund those goods in the shop, or send a replacement.")
+        }
         C::CancelledAfterShipping => (
             "The sale is cancelled in the ERP, but goods have been shipped.",
             "Refund in the shop what the customer does not keep.",
@@ -415,7 +442,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The shop did not change the stock of some products ({value} in all).",
             "Check these products in the shop, and that its stock management is enabled. Each round tries again.",
         ),
-        C::CancelRejected => ("The shop has called the order off, but it could not be cancelled.", STOP_THE_GOODS),
+        C::CancelRejected => (
+            "The order was called off, but it could not be cancelled.",
+            "Stop the goods in the ERP, or ask the customer to return them. Then reverse any invoice, and cancel the sale.",
+        ),
         C::RefundedButShipped => ("The order is refunded in the shop, and goods have been shipped.", STOP_THE_GOODS),
         C::RefundedExceptGiftCard => {
             ("The shop has refunded all but what a gift card paid.", "To stop the delivery, cancel the order here.")

@@ -10,15 +10,17 @@ use crate::id::TenantId;
 mod code;
 pub mod dead_letters;
 pub mod health;
+mod list;
 pub mod of_erp;
 pub mod of_shop;
 pub mod stored;
 
 pub use code::{Issue, IssueCode, Params, refund_subject};
 use dead_letters::{DeadLetter, DeadLetterCursor};
+pub use list::IssueList;
 pub(crate) use stored::recheck_shop;
 pub use stored::{
-    Resolution, ShopIssues, State, changed_orders, exists_for, of_order, on_cancel_rejected, open_of_order,
+    Resolution, ShopIssues, State, changed_orders, exists_for, of_order, on_cancel_rejected, open_of_order, order_of,
     orders_with, raise, recheck, recheck_if, replace, resolve,
 };
 

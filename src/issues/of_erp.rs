@@ -4,31 +4,31 @@
 use connector::shop::Summary;
 use diesel::prelude::*;
 use model::order::Order;
-use rust_decimal::Decimal;
 
+use super::IssueList;
 use super::stored::{Row, delete, evaluate_again, insert, is_open, rows_of_order, to_json};
-use super::{Issue, IssueCode, State};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError};
-use crate::id::{OrderId, TenantId};
+use crate::id::TenantId;
 use crate::money::Currency;
 use crate::on_db;
-use crate::store::order::{self, CancelledBy, OrderRow, Status};
+use crate::store::order::{self, OrderRow};
 use crate::store::shop::OrderKey;
 use crate::store::shop::events::{Event, Source};
 
-/// Raises `raised`, and ends the other open issues with one of the codes `replaced`. An issue that
-/// an operator has closed stays closed. The order's row must be locked.
-pub fn set(
+/// Lets `change` raise and end the issues of an order, whose row must be locked.
+pub fn update(
     db: &mut Db,
     tenant_id: &TenantId,
     order: &OrderRow,
-    replaced: &[IssueCode],
-    raised: &[Issue],
+    change: impl FnOnce(&mut IssueList),
 ) -> Result<(), DbError> {
     let key = OrderKey::of_issues(tenant_id, order);
     let stored = rows_of_order(db, &key)?;
-    for issue in raised {
+    let before = stored.iter().map(|row| Ok((row.issue()?, row.state))).collect::<Result<Vec<_>, DbError>>()?;
+    let mut after = IssueList(before.clone());
+    change(&mut after);
+    for (issue, _) in after.0.iter().filter(|entry| !before.contains(entry)) {
         let issue = issue.clone().erp_reference(order.erp_reference.as_deref());
         if let Some(row) = stored.iter().find(|row| row.is(&issue)) {
             let open = issues::table.find((tenant_id, &row.issue_id)).filter(is_open());
@@ -38,13 +38,13 @@ pub fn set(
             let now = db.now()?;
             let event = Event::new(tenant_id, &key.channel, Source::Recheck, now);
             let event = Event { external_order_id: Some(key.external_order_id.clone()), ..event };
-            insert(db, &Row { summary: Some(to_json(&summary(order)?)), ..Row::new(&event, &issue, now) })?;
+            // This transaction may have changed the total.
+            let current = order::find(db, tenant_id, &order.order_id)?;
+            let summary = Some(to_json(&summary(current.as_ref().unwrap_or(order))?));
+            insert(db, &Row { summary, ..Row::new(&event, &issue, now) })?;
         }
     }
-    let has_ended = |row: &&Row| {
-        row.state == State::Open && replaced.contains(&row.code) && !raised.iter().any(|issue| row.is(issue))
-    };
-    let ended: Vec<&Row> = stored.iter().filter(has_ended).collect();
+    let ended: Vec<&Row> = stored.iter().filter(|row| !after.0.iter().any(|(issue, _)| row.is(issue))).collect();
     for row in &ended {
         delete(db, row)?;
     }
@@ -61,28 +61,4 @@ fn summary(order: &OrderRow) -> Result<Summary, DbError> {
         number: content.external_order_number,
         link: None,
     })
-}
-
-/// Raises or ends [`IssueCode::PaidNotRefunded`], after a change of the order in this transaction.
-///
-/// A shop that cancels a paid order has decided about the money itself.
-pub fn review_money(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<(), DbError> {
-    let Some(order) = order::lock(db, tenant_id, order_id)? else { return Ok(()) };
-    let (paid, refunded) = order.paid_and_refunded()?;
-    let gross = order::read::<Order>(&order.document)?.gross().unwrap_or(paid);
-    let is_cancelled = order.status == Status::Cancelled
-        && matches!(order.cancelled_by, Some(CancelledBy::Operator | CancelledBy::Erp));
-    let (due, subject, detail) = if is_cancelled {
-        let subject = format!("cancelled-{}", order.reopened_version.unwrap_or_default());
-        (Decimal::ZERO, subject, "The order is cancelled. Refund it in the shop, or reopen it there.")
-    } else {
-        let detail = "The order was reduced after its payment. Return the difference. If you refund it in the \
-                      shop, delete that credit note in the ERP, because the sale is already reduced.";
-        (gross, format!("reduced-{}", gross.normalize()), detail)
-    };
-    let kept = paid - refunded - due;
-    let issue = Currency::from_code(&order.currency)
-        .filter(|_| kept > Decimal::ZERO)
-        .map(|currency| Issue::new(IssueCode::PaidNotRefunded).subject(&subject).amount(kept, currency).detail(detail));
-    set(db, tenant_id, &order, &[IssueCode::PaidNotRefunded], issue.as_slice())
 }

@@ -65,7 +65,7 @@ impl Row {
         }
     }
 
-    fn issue(&self) -> Result<Issue, DbError> {
+    pub(super) fn issue(&self) -> Result<Issue, DbError> {
         let params = serde_json::from_str(&self.params)
             .map_err(|_| DbError::Bug(format!("the parameters of issue {} are not valid", self.issue_id)))?;
         Ok(Issue { code: self.code, subject: self.subject.clone(), params })
@@ -120,19 +120,21 @@ pub fn of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<(Issue, State)>, DbEr
 
 /// Makes `raised` the issues of the event's order, inside the caller's transaction.
 ///
-/// Only the inbox's own codes are affected. A closed issue stays closed. One that is not raised any
-/// more is deleted, unless it is closed and permanent. `checked_at` is when the facts were read: a
-/// later change of the order triggers a recheck.
+/// Of an imported order, only the inbox's own codes are affected. A closed issue stays closed. One
+/// that is not raised any more is deleted, unless it is closed and permanent. `checked_at` is when
+/// the facts were read: a later change of the order triggers a recheck.
 pub fn replace(
     db: &mut Db,
     event: &Event,
     raised: &[Issue],
     summary: &Summary,
+    is_imported: bool,
     checked_at: Timestamp,
 ) -> Result<(), DbError> {
     let Some(key) = event.order_key() else { return Ok(()) };
     let mut stored = rows_of_order(db, &key)?;
-    stored.retain(|row| row.code.is_of_inbox());
+    let is_affected = |code: IssueCode| code.is_of_inbox() || !is_imported;
+    stored.retain(|row| is_affected(row.code));
     for row in &stored {
         match (raised.iter().find(|issue| row.is(issue)), row.state) {
             (Some(issue), State::Open) => {
@@ -150,7 +152,7 @@ pub fn replace(
         }
     }
     let new: Vec<&Issue> =
-        raised.iter().filter(|issue| issue.code.is_of_inbox() && !stored.iter().any(|row| row.is(issue))).collect();
+        raised.iter().filter(|issue| is_affected(issue.code) && !stored.iter().any(|row| row.is(issue))).collect();
     if new.is_empty() {
         return Ok(());
     }
@@ -188,6 +190,13 @@ pub enum Resolution {
     Import,
     /// The operator has done what was needed.
     Close,
+}
+
+/// The id of the imported order that an issue is about.
+pub fn order_of(db: &mut Db, tenant_id: &TenantId, issue_id: &str) -> Result<Option<OrderId>, DbError> {
+    let row = issues::table.find((tenant_id, issue_id));
+    let rows: Vec<Row> = on_db!(&mut *db, conn => row.select(Row::as_select()).load(conn))?;
+    Ok(entries(db, tenant_id, &rows)?.pop().and_then(|entry| entry.order_id))
 }
 
 /// Applies an operator's decision inside the caller's transaction. Returns `false` if the issue is

@@ -4,19 +4,22 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
+use model::ledger::Ledger;
 use model::order::diff;
 
-use crate::connectors::{Content, MessageType, ShopMessage};
-use crate::db::schema::outbox;
+use crate::connectors::{Content, MessageType, Notice, RefundNotice, ShopMessage};
+use crate::db::schema::{claims, operations, outbox};
 use crate::db::{Db, DbError};
-use crate::id::TenantId;
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Issue, IssueCode, of_erp};
-use crate::outbox::{Cause, Kind, State, cause, enqueue_shop_notification};
+use crate::outbox::{Cause, Kind, State, cause, enqueue_notice, enqueue_shop_notification, make_next_due};
+use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Destination, NO_ERP};
 use crate::store::order::OrderRow;
-use crate::store::shop;
+use crate::store::refund::RefundRow;
+use crate::store::{payment, shop};
 use crate::{json, on_db};
 
 /// How long a resent order waits for its fetch from the shop.
@@ -35,11 +38,9 @@ pub fn notify_shop(db: &mut Db, cause: Cause<'_>, order: &OrderRow, message: &Sh
     Ok(true)
 }
 
-/// Follows up on a cancellation that did not come from the shop and has just been stored: raises an
-/// issue if the order is paid, and notifies the shop. Returns whether a message was queued.
+/// Tells the shop of a cancellation that did not come from it. Returns whether a message was queued.
 pub fn announce_cancellation(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
-    of_erp::review_money(db, cause.tenant_id, &order.order_id)?;
-    let message = ShopMessage::Cancelled { fulfilment: order.fulfilment.into() };
+    let message = ShopMessage::Cancelled { fulfilment: order.fulfilment };
     notify_shop(db, cause, order, &message)
 }
 
@@ -75,22 +76,74 @@ pub fn was_never_exported(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -
         && states.iter().all(|state| matches!(state, State::Withdrawn | State::Rejected)))
 }
 
-/// Whether the ERP has yet to apply a reopening or an amendment of the order.
+/// Whether a message that changes the order's sale has yet to arrive. A dead letter about money
+/// may wait for weeks, and does not count.
 pub fn has_pending_change(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
-    let kinds = [MessageType::OrderReopened, MessageType::OrderAmended].map(Kind::Erp);
-    Ok(states(db, tenant_id, order, &kinds)?.iter().any(|state| State::open().contains(state)))
+    use MessageType::{OrderAmended, OrderReopened, PaymentReceived, RefundCreated, RefundWithdrawn};
+    let of_sale = states(db, tenant_id, order, &[OrderReopened, OrderAmended].map(Kind::Erp))?;
+    let of_money = states(db, tenant_id, order, &[PaymentReceived, RefundCreated, RefundWithdrawn].map(Kind::Erp))?;
+    Ok(of_sale.iter().any(|state| State::open().contains(state))
+        || of_money.iter().any(|state| matches!(state, State::Waiting | State::Leased)))
 }
 
-/// Whether the ERP has yet to withdraw a refund of the order. An amendment overtakes that message,
-/// which would then restore the quantities from before the amendment.
-pub fn has_pending_withdrawal(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
-    let kinds = [Kind::Erp(MessageType::RefundWithdrawn)];
-    Ok(states(db, tenant_id, order, &kinds)?.iter().any(|state| State::open().contains(state)))
+/// Withdraws the message of a refund that the ERP certainly does not have, so that no retry books
+/// it. Returns whether there was one.
+pub fn withdraw_unsent_refund(tx: &mut Tx<'_>, refund: &RefundRow) -> Result<bool, DbError> {
+    let operation_ids: Vec<String> = on_db!(&mut *tx.db, conn => diesel::update(outbox::table
+        .filter(outbox::tenant_id.eq(&refund.tenant_id))
+        .filter(outbox::order_id.eq(&refund.order_id))
+        .filter(outbox::kind.eq(Kind::Erp(MessageType::RefundCreated)))
+        .filter(outbox::payload.like(format!(r#"%"refund":{{"refundId":"{}"%"#, refund.refund_id)))
+        .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter]))
+        .filter(outbox::last_outcome.is_null().or(outbox::last_outcome.ne(Outcome::Conflict)))
+        .filter(outbox::unknown_since.is_null()))
+        .set(outbox::state.eq(State::Withdrawn))
+        .returning(outbox::operation_id)
+        .get_results(conn))?;
+    operation::update(
+        tx.db,
+        &refund.tenant_id,
+        &operation_ids,
+        operation::Status::Succeeded,
+        None,
+        tx.request.retention,
+        tx.now,
+    )?;
+    make_next_due(tx.db, &refund.tenant_id, Destination::Refunds, &[&refund.order_id], tx.now)?;
+    Ok(!operation_ids.is_empty())
 }
 
-/// Whether a refund of the order needs an operator.
-pub fn has_dead_letter_refund(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
-    Ok(states(db, tenant_id, order, &[Kind::Erp(MessageType::RefundCreated)])?.contains(&State::DeadLetter))
+/// Queues the payments and refunds of a reopened order behind its export. Their first messages were
+/// withdrawn with the order, and those operations are final.
+pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<(), DbError> {
+    let order = &ledger.order;
+    let payments = payment::of_order(tx.db, &tx.request.tenant_id, &row.order_id)?;
+    let mut enqueue = |notice: Notice<'_>| {
+        let operation_id = new_operation_id();
+        let cause = Cause { operation_id: &operation_id, ..cause(tx) };
+        begin_operation(tx.db, cause, &row.order_id, &tx.request.client_id)?;
+        enqueue_notice(tx.db, cause, row, notice)
+    };
+    for (count, stored) in (1..).zip(&payments) {
+        let ends_wait = count == payments.len() && order.waits_for_payment() && !ledger.awaits_payment;
+        let payment = &crate::store::order::read(&stored.document)?;
+        enqueue(Notice::PaymentReceived {
+            payment_id: &stored.payment_id,
+            payment,
+            released_order: ends_wait.then_some(order),
+        })?;
+    }
+    for (index, refund) in ledger.refunds.iter().enumerate() {
+        if let Some(refund_id) = &refund.id {
+            enqueue(Notice::RefundCreated(RefundNotice {
+                refund_id,
+                refund,
+                earlier: &ledger.refunds[..index],
+                order,
+            }))?;
+        }
+    }
+    Ok(())
 }
 
 fn states(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, kinds: &[Kind]) -> Result<Vec<State>, DbError> {
@@ -130,6 +183,48 @@ pub(crate) fn report_rejected_change(
     let content = json::parse(payload.as_bytes()).ok().map(|payload| Content::read(&payload));
     let versions = content.and_then(|content| content.previous.zip(content.order));
     let changes = versions.map(|(old, new)| diff::between(&old, &new));
-    let issue = Issue::new(IssueCode::ChangeRejected).subject(message_id).changes(&changes.unwrap_or_default());
-    of_erp::set(db, tenant_id, order, &[], &[issue.detail(reason)])
+    let issue = Issue::new(IssueCode::ChangeRejected).subject(message_id).detail(reason);
+    let issue = match changes.filter(|changes| !changes.is_empty()) {
+        Some(changes) => issue.changes(&changes),
+        None => issue.value("the goods were to be stopped or released"),
+    };
+    of_erp::update(db, tenant_id, order, |issues| issues.raise(issue))
+}
+
+/// A random id for [`begin_operation`].
+#[must_use]
+pub fn new_operation_id() -> String {
+    format!("op_{}", uuid::Uuid::new_v4().simple())
+}
+
+/// Inserts an operation that no client submitted. It gets a claim like any other, so that retention
+/// deletes it.
+pub fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &OrderId, who: &str) -> Result<(), DbError> {
+    const COMMAND: &str = "orders.repeat";
+    let claim = (
+        claims::tenant_id.eq(cause.tenant_id),
+        claims::client_id.eq(who),
+        claims::command.eq(COMMAND),
+        claims::idempotency_key.eq(cause.operation_id),
+        claims::fingerprint.eq(""),
+        claims::operation_id.eq(cause.operation_id),
+        claims::created_at.eq(cause.now),
+    );
+    on_db!(&mut *db, conn => diesel::insert_into(claims::table).values(claim).execute(conn))?;
+    let operation = (
+        operations::tenant_id.eq(cause.tenant_id),
+        operations::operation_id.eq(cause.operation_id),
+        operations::client_id.eq(who),
+        operations::command.eq(COMMAND),
+        operations::idempotency_key.eq(cause.operation_id),
+        operations::status.eq("processing"),
+        operations::order_id.eq(order_id),
+        operations::reply_status.eq(200),
+        operations::reply_content_type.eq("application/json"),
+        operations::trace_id.eq(cause.trace_id),
+        operations::created_at.eq(cause.now),
+        operations::updated_at.eq(cause.now),
+    );
+    on_db!(db, conn => diesel::insert_into(operations::table).values(operation).execute(conn))?;
+    Ok(())
 }

@@ -1,8 +1,13 @@
-//! The rules of an order that span several tables: what a delivery, a rejection or a cancellation
-//! means for it, its history, and the erasure of its personal data.
+//! The only writer of an order's state. [`ledger`] loads the model, [`decision`] says what an event
+//! leads to, and [`Update`] stores that.
 
+pub mod decision;
 pub mod erase;
 pub mod history;
+pub mod ledger;
 pub mod lifecycle;
 pub mod rejected;
 pub(crate) mod transition;
+mod update;
+
+pub use update::Update;

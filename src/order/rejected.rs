@@ -2,8 +2,10 @@
 //! corrected or not, or closed. Its operation is final, so a new export belongs to the command that
 //! caused it.
 
+use model::ledger::{Event, StateEvent};
 use model::order::Order;
 
+use super::Update;
 use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::tx::Tx;
@@ -11,10 +13,10 @@ use crate::idempotency::{RequestContext, operation};
 use crate::issues::{self, IssueCode};
 use crate::outbox::{self, State, cause, ordering};
 use crate::store::connection::Destination;
-use crate::store::order::{self, Change, NewOrder, OrderRow, Status};
+use crate::store::order::{self, Change, NewOrder, OrderRow};
 
 /// Exports `order` in place of the rejected one, whose row is locked. Returns `false` if the tenant
-/// no longer has an ERP.
+/// no longer has an ERP. The caller changes the state.
 pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, order: &Order) -> Result<bool, DbError> {
     release_held_back(tx, rejected)?;
     let RequestContext { tenant_id, client_id, operation_id, .. } = tx.request;
@@ -23,10 +25,23 @@ pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, order: &Order) -> Result<b
     outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderReplaced, &rejected.order_id, order)
 }
 
+/// Exports the order again as it is.
+pub fn retry(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<bool, DbError> {
+    let order = order::whole(tx.db, &tx.request.tenant_id, rejected)?;
+    change_state(tx, rejected, StateEvent::Resubmitted)?;
+    reexport(tx, rejected, &order)
+}
+
+fn change_state(tx: &mut Tx<'_>, rejected: &OrderRow, event: StateEvent) -> Result<(), DbError> {
+    let update = Update::if_current(tx.db, &tx.request.tenant_id, rejected, Event::State(event))?;
+    update.ok_or_else(|| DbError::Bug(format!("order {} is not rejected", rejected.order_id)))?.save(tx.db, tx.now)
+}
+
 /// Confirms the order, because an operator found it in the ERP after all.
 pub fn confirm(tx: &mut Tx<'_>, rejected: &OrderRow, erp_reference: Option<&str>) -> Result<(), DbError> {
     release_held_back(tx, rejected)?;
-    let change = Change { status: Some(Status::Confirmed), erp_reference, ..Change::default() };
+    change_state(tx, rejected, StateEvent::Exported)?;
+    let change = Change { erp_reference, ..Change::default() };
     order::change(tx.db, &tx.request.tenant_id, rejected, &change, tx.now)?;
     let wake =
         |destination| ordering::make_next_due(tx.db, &tx.request.tenant_id, destination, &[&rejected.order_id], tx.now);
@@ -36,8 +51,7 @@ pub fn confirm(tx: &mut Tx<'_>, rejected: &OrderRow, erp_reference: Option<&str>
 /// Closes the order, which stays `rejected`.
 pub fn give_up(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
     outbox::withdraw_refunds(tx.db, &tx.request.tenant_id, &rejected.order_id, tx.request.retention, tx.now)?;
-    let change = Change { given_up_at: Some(Some(tx.now)), ..Change::default() };
-    order::change(tx.db, &tx.request.tenant_id, rejected, &change, tx.now)
+    change_state(tx, rejected, StateEvent::ExportAbandoned)
 }
 
 /// Requeues the messages that were held back by the rejection, and any shop payment that arrived

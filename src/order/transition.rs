@@ -3,23 +3,22 @@
 //! it `cancelled`, or `confirmed` again, and an abandoned reopening `cancelled` again. Mails and
 //! shop notifications change no order.
 
-use diesel::dsl::case_when;
 use diesel::prelude::*;
-use diesel::sql_types::{Nullable, Text};
+use model::ledger::{Event, StateEvent};
 
 use super::lifecycle;
-use crate::connectors::{Failure, MessageType};
-use crate::db::schema::orders;
+use super::{Update, decision};
+use crate::connectors::{self, Failure, MessageType};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
+use crate::issues;
 use crate::outbox::{self, Kind, State, ordering};
 use crate::problem::Code;
 use crate::store::connection::Destination;
 use crate::store::mail;
-use crate::store::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow, names};
-use crate::{issues, on_db};
+use crate::store::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
 
 /// A message with a new state.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +75,9 @@ pub(crate) fn apply(
         }
     }
     operation::update(db, tenant_id, &succeeded, Status::Succeeded, None, retention, now)?;
-    confirm_orders(db, tenant_id, transitions, now)?;
+    let exported = transitions.iter().filter(|export| export.state == State::Delivered && export.kind.is_export());
+    let exported: Vec<_> = exported.map(|export| (export.order, export.erp_reference)).collect();
+    order::save_exported(db, tenant_id, &exported, now)?;
     // Each later message increments the order's version, so a first version has no followers.
     let may_be_followed =
         |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_export();
@@ -87,48 +88,6 @@ pub(crate) fn apply(
         ordering::make_next_due(db, tenant_id, destination, &order_ids, now)?;
     }
     Ok(())
-}
-
-/// Confirms the delivered orders and stores their ERP numbers. It uses one statement, because a
-/// backlog consists mostly of these.
-fn confirm_orders(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    transitions: &[Transition<'_>],
-    now: db::Timestamp,
-) -> Result<(), DbError> {
-    type Name<'a, DB> = Box<dyn BoxableExpression<orders::table, DB, SqlType = Nullable<Text>> + 'a>;
-    let delivered: Vec<(&OrderId, Option<&str>)> = transitions
-        .iter()
-        .filter(|transition| transition.state == State::Delivered && transition.kind.is_export())
-        .filter(|delivered| delivered.order.status == order::Status::Accepted || delivered.erp_reference.is_some())
-        .map(|delivered| (&delivered.order.order_id, delivered.erp_reference))
-        .collect();
-    if delivered.is_empty() {
-        return Ok(());
-    }
-    let named = || delivered.iter().filter_map(|&(order_id, name)| Some((order_id, name?)));
-    // An order that is already being cancelled keeps that status.
-    let confirmed = order::Status::Confirmed.into_sql::<Text>();
-    let status = case_when(orders::status.eq(order::Status::Accepted), confirmed).otherwise(orders::status);
-    on_db!(&mut *db, conn => {
-        let mut erp_reference: Name<'_, _> = Box::new(orders::erp_reference);
-        for (order_id, name) in named() {
-            let name = name.into_sql::<Nullable<Text>>();
-            erp_reference = Box::new(case_when(orders::order_id.eq(order_id), name).otherwise(erp_reference));
-        }
-        diesel::update(orders::table)
-            .filter(orders::tenant_id.eq(tenant_id))
-            .filter(orders::order_id.eq_any(delivered.iter().map(|(order_id, _)| *order_id)))
-            .set((
-                orders::status.eq(status),
-                orders::erp_reference.eq(erp_reference),
-                orders::version.eq(orders::version + 1),
-                orders::updated_at.eq(now),
-            ))
-            .execute(conn)
-    })?;
-    names::add(db, tenant_id, named().map(|(order_id, name)| (order_id, name.to_owned())))
 }
 
 /// The status and the error code of an operation whose message is in this state.
@@ -184,35 +143,40 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Updates the order's status. A delivered export is left to [`confirm_orders`]. Returns
+    /// Updates the order's status. A delivered export is left to [`apply`]. Returns
     /// whether the operation continues with another message.
     fn update_order(&mut self, message_type: MessageType, transition: &Transition<'_>) -> Result<bool, DbError> {
         use MessageType::{OrderAmended, OrderCancelled, OrderCreated, OrderReopened, OrderReplaced};
         let Transition { state, operation_id, message_id, failure, .. } = *transition;
         match (message_type, state) {
-            (OrderCreated | OrderReplaced, State::Rejected) => self.reject_order(None)?,
-            (OrderCreated | OrderReplaced, State::Abandoned) => self.reject_order(Some(self.now))?,
+            (OrderCreated | OrderReplaced, State::Rejected) => self.reject_order(StateEvent::ExportRejected)?,
+            (OrderCreated | OrderReplaced, State::Abandoned) => self.reject_order(StateEvent::ExportAbandoned)?,
             (OrderCancelled, State::Delivered | State::Withdrawn) => {
                 return self.complete_cancellation(Some(operation_id));
             }
             (OrderCancelled, State::Rejected) => {
                 issues::on_cancel_rejected(self.db, self.tenant_id, self.order, operation_id)?;
-                self.set_order(order::Status::Confirmed)?;
+                self.change_state(StateEvent::CancelDeclined)?;
             }
-            (OrderCancelled, State::Abandoned) => self.set_order(order::Status::Confirmed)?,
-            (OrderReopened, State::Abandoned) if self.order.status == order::Status::Confirmed => {
-                let status = Some(order::Status::Cancelled);
-                let cancelled_by = Some(Some(CancelledBy::Erp));
-                self.change(&Change { status, cancelled_by, ..Change::default() })?;
-                issues::of_erp::review_money(self.db, self.tenant_id, &self.order.order_id)?;
+            (OrderCancelled, State::Abandoned) => self.change_state(StateEvent::CancelAbandoned)?,
+            (OrderReopened, State::Abandoned) if self.order.state().is_in_erp() => {
+                self.change_state(StateEvent::CancelledInErp)?
             }
-            // The poll of the ERP discards what it read before the order's last change.
-            (OrderReopened | OrderAmended, State::Delivered) => self.change(&Change::default())?,
+            (OrderAmended, State::Delivered) => {
+                issues::of_erp::update(self.db, self.tenant_id, self.order, decision::on_amended)?
+            }
             (OrderAmended, State::Rejected) => {
                 let reason = failure.map(ToString::to_string).unwrap_or_default();
                 lifecycle::report_rejected_change(self.db, self.tenant_id, message_id, self.order, &reason)?;
             }
             _ => {}
+        }
+        // The poll of the ERP discards what it read before the order's last change. These messages can
+        // take a sale through a cancellation, to stop its goods.
+        let may_stop = matches!(message_type, OrderReopened | OrderAmended)
+            || (message_type.is_refund() && connectors::follows_ledger(self.db, self.tenant_id)?);
+        if may_stop && state != State::Waiting {
+            order::change(self.db, self.tenant_id, self.order, &Change::default(), self.now)?;
         }
         Ok(false)
     }
@@ -220,8 +184,8 @@ impl Context<'_> {
     /// Cancels the order. The operation of an operator's cancellation goes on to notify the shop,
     /// only now that the ERP can no longer decline. Returns whether it does.
     fn complete_cancellation(&mut self, operation_id: Option<&str>) -> Result<bool, DbError> {
-        self.set_order(order::Status::Cancelled)?;
-        let must_notify_shop = self.order.cancelled_by == Some(CancelledBy::Operator);
+        self.change_state(StateEvent::CancelConfirmed)?;
+        let must_notify_shop = self.order.state().cancelled_by() == Some(CancelledBy::Operator);
         let Some(operation_id) = operation_id.filter(|_| must_notify_shop) else { return Ok(false) };
         let tenant_id = self.tenant_id;
         let trace_id = self.trace_id;
@@ -230,26 +194,34 @@ impl Context<'_> {
         lifecycle::announce_cancellation(self.db, cause, self.order)
     }
 
-    fn change(&mut self, change: &Change<'_>) -> Result<(), DbError> {
-        order::change(self.db, self.tenant_id, self.order, change, self.now)
-    }
-
     fn update(&mut self, operation_ids: &[String], status: Status, error: Option<Code>) -> Result<(), DbError> {
         operation::update(self.db, self.tenant_id, operation_ids, status, error, self.retention, self.now)
     }
 
-    fn set_order(&mut self, status: order::Status) -> Result<(), DbError> {
-        if status == self.order.status {
+    fn change_state(&mut self, event: StateEvent) -> Result<(), DbError> {
+        let Some(update) = Update::if_current(self.db, self.tenant_id, self.order, Event::State(event))? else {
             return Ok(());
+        };
+        if update.has_message() {
+            // The operation of the message that has just ended is final.
+            let operation_id = &lifecycle::new_operation_id();
+            let cause = outbox::Cause {
+                tenant_id: self.tenant_id,
+                operation_id,
+                trace_id: self.trace_id,
+                now: self.now,
+                has_erp: true,
+            };
+            lifecycle::begin_operation(self.db, cause, &self.order.order_id, &self.order.client_id)?;
+            update.notify_erp(self.db, cause)?;
         }
-        self.change(&Change { status: Some(status), ..Change::default() })
+        update.save(self.db, self.now)
     }
 
     /// Handles an order that the ERP will not get. A pending cancellation succeeds, and the other
     /// messages are withdrawn. Otherwise waiting payments become dead letters until the next
-    /// export. Stock stays reserved, because the shop may send a corrected order. Without
-    /// `given_up_at`, the order needs an operator.
-    fn reject_order(&mut self, given_up_at: Option<db::Timestamp>) -> Result<(), DbError> {
+    /// export. Stock stays reserved, because the shop may send a corrected order.
+    fn reject_order(&mut self, event: StateEvent) -> Result<(), DbError> {
         if self.order.status == order::Status::Cancelling {
             let rest = outbox::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;
             let is_cancel = |(_, kind): &(String, String)| kind == MessageType::OrderCancelled.as_str();
@@ -261,15 +233,13 @@ impl Context<'_> {
             }
             return Ok(());
         }
-        if given_up_at.is_some() {
+        if event == StateEvent::ExportAbandoned {
             outbox::withdraw_refunds(self.db, self.tenant_id, &self.order.order_id, self.retention, self.now)?;
         }
         let held_back =
             outbox::move_all(self.db, self.tenant_id, &self.order.order_id, State::Waiting, State::DeadLetter)?;
         self.update(&held_back, Status::Unresolved, None)?;
-        let change =
-            Change { status: Some(order::Status::Rejected), given_up_at: Some(given_up_at), ..Change::default() };
-        order::change(self.db, self.tenant_id, self.order, &change, self.now)
+        self.change_state(event)
     }
 }
 

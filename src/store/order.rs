@@ -18,7 +18,8 @@ pub mod excerpt;
 pub mod names;
 mod state;
 
-pub use state::{CancelledBy, Fulfilment, Status};
+pub use model::ledger::{CancelledBy, Fulfilment};
+pub use state::{Status, StoredFulfilment, save_exported, save_state};
 
 /// The first version of every order.
 pub const FIRST_VERSION: i64 = 1;
@@ -226,11 +227,18 @@ pub struct OrderRow {
     /// The sum of its refunds, an exact decimal.
     pub refunded_amount: String,
     /// How much of it is shipped.
+    #[diesel(deserialize_as = StoredFulfilment)]
     pub fulfilment: Fulfilment,
     /// Whether its goods wait for its payment. The ERP then has only a quotation.
     pub held: bool,
     /// Who last cancelled it, unless it was reopened since.
-    pub cancelled_by: Option<CancelledBy>,
+    cancelled_by: Option<String>,
+    /// Whether the shop has put it on hold after its payment.
+    pub on_hold: bool,
+    /// Whether payments have ever covered it.
+    pub was_paid_in_full: bool,
+    /// Its [`Returns`](model::ledger::Returns), as JSON.
+    pub returned: Option<String>,
     /// Its version when it was last reopened. Derived idempotency keys include it, so that a second
     /// cancellation is not mistaken for a retry of the first.
     pub reopened_version: Option<i64>,
@@ -258,18 +266,21 @@ impl OrderRow {
     /// Whether the ERP rejected it and no operator has decided yet.
     #[must_use]
     pub fn has_open_rejection(&self) -> bool {
-        self.status == Status::Rejected && self.given_up_at.is_none()
+        self.state() == model::ledger::OrderState::Rejected
     }
+}
+
+/// Finds an order by its id.
+pub fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<OrderRow>, DbError> {
+    let row = orders::table.find((tenant_id, order_id));
+    Ok(on_db!(db, conn => row.select(OrderRow::as_select()).first(conn)).optional()?)
 }
 
 /// Finds an order by its reference in the ERP.
 pub fn by_reference(db: &mut Db, tenant_id: &TenantId, reference: &str) -> Result<Option<OrderRow>, DbError> {
     // The reference has no index, but its parts do.
     let found = match identity(reference) {
-        Identity::Id(order_id) => {
-            let row = orders::table.find((tenant_id, order_id));
-            on_db!(db, conn => row.select(OrderRow::as_select()).first(conn)).optional()?
-        }
+        Identity::Id(order_id) => find(db, tenant_id, &OrderId::from(order_id.to_string()))?,
         Identity::ShopOrder { channel, external } => by_shop_id(db, tenant_id, channel, &external)?,
     };
     Ok(found.filter(|row| row.reference == reference))
@@ -322,30 +333,16 @@ pub fn not_found() -> Problem {
     Problem::new(Code::OrderNotFound, "There is no order with this id.")
 }
 
-/// A partial update of an order. `None` leaves a column unchanged.
+/// An update of the columns that are no part of the ledger. `None` leaves a column unchanged.
 #[derive(AsChangeset, Clone, Copy, Debug, Default)]
 #[diesel(table_name = orders)]
 pub struct Change<'a> {
     /// The operation that exports it.
     pub operation_id: Option<&'a str>,
-    /// The status that the order moves to.
-    pub status: Option<Status>,
     /// The ERP's order number.
     pub erp_reference: Option<&'a str>,
-    /// The sum of its payments.
-    pub paid_amount: Option<&'a str>,
-    /// The sum of its refunds.
-    pub refunded_amount: Option<&'a str>,
-    /// How much of it is shipped.
-    pub fulfilment: Option<Fulfilment>,
-    /// Whether its goods wait for its payment.
-    pub held: Option<bool>,
-    /// Who cancelled it. An inner `None` clears it.
-    pub cancelled_by: Option<Option<CancelledBy>>,
     /// Its version when it was reopened.
     pub reopened_version: Option<i64>,
-    /// When an operator decided that it stays `rejected`. An inner `None` clears it.
-    pub given_up_at: Option<Option<db::Timestamp>>,
 }
 
 /// Updates a locked order and increments its version.
@@ -371,8 +368,6 @@ pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), Db
             orders::operation_id.eq(new.operation_id),
             orders::customer_id.eq(&order.customer_id),
             orders::currency.eq(&order.currency),
-            orders::status.eq(Status::Accepted),
-            orders::held.eq(order.waits_for_payment() && (old.held || old.paid_amount == "0")),
             orders::document.eq(head(order.to_json())),
             orders::version.eq(old.version + 1),
             orders::updated_at.eq(new.now),

@@ -1,7 +1,8 @@
 //! The `refunds` table.
 
 use diesel::prelude::*;
-pub use model::refund::{Refund, RefundedLine, refunded_of};
+use model::ledger::Split;
+pub use model::refund::{Refund, RefundedLine};
 
 use crate::body::Body;
 use crate::db::schema::refunds;
@@ -28,6 +29,8 @@ pub struct RefundRow {
     pub external_refund_id: Option<String>,
     /// The normalised request body.
     pub document: String,
+    /// Its [`Split`], as JSON. A refund from before version 0.3 has none until its order changes.
+    pub split: Option<String>,
     /// When it was created.
     pub created_at: db::Timestamp,
 }
@@ -42,6 +45,16 @@ pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), DbError
     on_db!(db, conn => diesel::update(refunds::table.find((&old.tenant_id, &old.refund_id)))
         .set(refunds::document.eq(new.to_json().to_string()))
         .execute(conn))?;
+    Ok(())
+}
+
+/// Stores what a refund credits and repays. The order must be locked.
+pub fn save_split(db: &mut Db, row: &RefundRow, split: &Split) -> Result<(), DbError> {
+    let split = Some(split.to_json().to_string());
+    if row.split != split {
+        let stored = refunds::table.find((&row.tenant_id, &row.refund_id));
+        on_db!(db, conn => diesel::update(stored).set(refunds::split.eq(split)).execute(conn))?;
+    }
     Ok(())
 }
 

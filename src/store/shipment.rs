@@ -1,9 +1,10 @@
-//! The `shipments` table, and the quantities of an order that are still open.
+//! The `shipments` table, and the items of a new shipment.
 
 use std::collections::HashMap;
 
 use diesel::prelude::*;
-use model::order::{LineKind, Order, OrderLine};
+use model::ledger::{Goods, Ledger};
+use model::order::OrderLine;
 pub use model::shipment::*;
 use rust_decimal::Decimal;
 
@@ -13,68 +14,6 @@ use crate::db::{self, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::order::{self, names};
-use crate::store::refund::{self, Refund, refunded_of};
-
-/// The quantity of a line that is already shipped.
-#[must_use]
-pub fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
-    let Some(line_id) = &line.line_id else { return Decimal::ZERO };
-    before
-        .iter()
-        .flat_map(|shipment| &shipment.items)
-        .filter(|item| item.line_id == *line_id)
-        .map(|item| item.qty)
-        .sum()
-}
-
-/// What has become of an order's goods so far.
-#[derive(Clone, Debug, Default)]
-pub struct Ledger {
-    /// What has left the warehouse.
-    pub shipments: Vec<Shipment>,
-    /// The refunds, whose quantities need not ship any more.
-    pub refunds: Vec<Refund>,
-}
-
-impl Ledger {
-    /// Loads the ledger of an order.
-    pub fn load(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Ledger, DbError> {
-        let shipments = read(&of_orders(db, tenant_id, &[order_id])?)?;
-        Ok(Ledger { shipments, refunds: refund::read(&refund::of_order(db, tenant_id, order_id)?)? })
-    }
-
-    /// The quantity of a line that is neither shipped nor refunded. Only products are shipped, and
-    /// a line without a `lineId` ships with the rest of its order.
-    #[must_use]
-    pub fn open_of(&self, line: &OrderLine) -> Decimal {
-        (self.unshipped_of(line) - refunded_of(line, &self.refunds)).max(Decimal::ZERO)
-    }
-
-    /// Whether a product was refunded that has not been shipped.
-    #[must_use]
-    pub fn has_refunded_unshipped(&self, order: &Order) -> bool {
-        order.items.iter().any(|line| self.open_of(line) < self.unshipped_of(line))
-    }
-
-    /// Whether a refund names a quantity, by which the ERP may have reduced the sale.
-    #[must_use]
-    pub fn has_refunded_goods(&self) -> bool {
-        self.refunds.iter().flat_map(|refund| &refund.items).any(|item| !item.qty.is_zero())
-    }
-
-    /// Whether every product is shipped or refunded.
-    #[must_use]
-    pub fn has_nothing_open(&self, order: &Order) -> bool {
-        order.items.iter().all(|line| self.open_of(line).is_zero())
-    }
-
-    fn unshipped_of(&self, line: &OrderLine) -> Decimal {
-        if line.kind != LineKind::Product {
-            return Decimal::ZERO;
-        }
-        (line.qty - shipped_of(line, &self.shipments)).max(Decimal::ZERO)
-    }
-}
 
 /// The items of a new shipment, and whether nothing is left to ship after it. Without `items` and
 /// `last` it has everything that is open.
@@ -82,16 +21,13 @@ impl Ledger {
 /// # Errors
 /// A violation for each item that is unknown or exceeds the unshipped quantity. A refunded piece is
 /// not one, because it may have left before the refund.
-pub fn taken(order: &Order, ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool), Vec<Violation>> {
+pub fn taken(ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool), Vec<Violation>> {
     let wanted = &new.items;
-    let before = &ledger.shipments;
     if wanted.is_empty() && new.last.is_none() {
-        let open = order.items.iter().filter_map(|line| {
-            let qty = ledger.open_of(line);
-            let line_id = line.line_id.clone()?;
-            (!qty.is_zero()).then_some(ShippedLine { line_id, qty })
-        });
-        return Ok((open.collect(), true));
+        let open = ledger.goods().filter(|(_, goods)| !goods.open().is_zero());
+        let items =
+            open.filter_map(|(line, goods)| Some(ShippedLine { line_id: line.line_id.clone()?, qty: goods.open() }));
+        return Ok((items.collect(), true));
     }
     let mut sums: HashMap<&str, Decimal> = HashMap::new();
     for item in wanted {
@@ -99,13 +35,12 @@ pub fn taken(order: &Order, ledger: &Ledger, new: &Shipment) -> Result<(Vec<Ship
     }
     let mut violations = Violations::default();
     for (index, item) in wanted.iter().enumerate() {
-        let line = order.items.iter().find(|line| line.line_id.as_deref() == Some(&item.line_id));
-        let Some(line) = line else {
+        let Some(line) = ledger.order.line(&item.line_id) else {
             let message = "The order has no line with this lineId.";
             violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
             continue;
         };
-        let open = line.qty - shipped_of(line, before);
+        let open = ledger.goods_of(line).unshipped();
         let requested = sums[item.line_id.as_str()];
         if requested > open {
             let open = open.normalize();
@@ -117,11 +52,11 @@ pub fn taken(order: &Order, ledger: &Ledger, new: &Shipment) -> Result<(Vec<Ship
     if !violations.is_empty() {
         return Err(violations.into_vec());
     }
-    let is_open = |line: &OrderLine| {
+    let is_open = |(line, goods): (&OrderLine, Goods)| {
         let now = line.line_id.as_deref().and_then(|line_id| sums.get(line_id)).copied().unwrap_or_default();
-        ledger.open_of(line) > now
+        goods.open() > now
     };
-    Ok((wanted.clone(), new.last.unwrap_or_else(|| !order.items.iter().any(is_open))))
+    Ok((wanted.clone(), new.last.unwrap_or_else(|| !ledger.goods().any(is_open))))
 }
 
 /// A row of `shipments`.

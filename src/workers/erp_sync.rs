@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chrono::Timelike;
+use model::ledger::{Event, Returns};
 use model::order::id::ORDER_ID;
 use sha2::{Digest, Sha256};
 
@@ -20,17 +21,16 @@ use crate::commands::{Command, CommandRequest, Service};
 use crate::config::Config;
 use crate::connectors::{self, ChangedSale, Gateways};
 use crate::db::{self, Db, DbError, Pools, Timestamp};
-use crate::id::TenantId;
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
 use crate::issues::{self, Issue, IssueCode, State, of_erp};
-use crate::order::lifecycle;
+use crate::order::{Update, decision, ledger, lifecycle};
 use crate::problem::{Code, Problem};
 use crate::store::api_key::internal;
 use crate::store::connection::{self, Connection, Destination, poll};
 use crate::store::order::{self, OrderRow};
-use crate::store::refund;
-use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow, Tracking};
+use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
 use crate::store::shop::OrderKey;
 use crate::workers;
 
@@ -204,9 +204,14 @@ impl ErpPoller {
         let tenant_id = erp.tenant_id.clone();
         let order_id = ours.row.order_id;
         let store = move |db: &mut Db| {
-            db.transaction(db::LOCK_WAIT, |db| match order::lock(db, &tenant_id, &order_id)? {
-                Some(order) => of_erp::set(db, &tenant_id, &order, replaced, &raised),
-                None => Ok(()),
+            db.transaction(db::LOCK_WAIT, |db| {
+                let Some(order) = order::lock(db, &tenant_id, &order_id)? else { return Ok(()) };
+                let ledger = ledger::load(db, &tenant_id, &order)?;
+                let erp = connectors::capabilities(db, &tenant_id)?;
+                of_erp::update(db, &tenant_id, &order, |issues| {
+                    issues.replace(replaced, raised);
+                    decision::review(issues, &ledger, erp);
+                })
             })
         };
         self.pools.writes.run(store).await.map_err(|error| error.problem(""))
@@ -234,6 +239,10 @@ impl ErpPoller {
                 self.submit::<CancelledAtErp>(erp, &format!("{order_id}:cancelled{life}"), of_order).await?;
                 return Ok(None);
             }
+            Action::Return(returns) => {
+                self.record_returns(erp, order_id.clone(), returns).await?;
+                return Ok(None);
+            }
             Action::Fulfil => {
                 self.submit::<FulfilOrder>(erp, &format!("{order_id}:fulfilled-{}", row.version), of_order).await?;
                 return Ok(None);
@@ -253,6 +262,20 @@ impl ErpPoller {
         };
         let issue = Issue::new(IssueCode::ParcelNotRecorded).subject(&number).value(&number);
         Ok(rejection.map(|reason| issue.detail(&reason)))
+    }
+
+    /// The figures are absolute and cause no message, so they need no idempotency key.
+    async fn record_returns(&self, erp: &Connection, order_id: OrderId, returns: Returns) -> Result<(), Problem> {
+        let tenant_id = erp.tenant_id.clone();
+        let store = move |db: &mut Db| {
+            db.transaction(db::LOCK_WAIT, |db| {
+                let Some(order) = order::lock(db, &tenant_id, &order_id)? else { return Ok(()) };
+                let now = db.now()?;
+                Update::if_current(db, &tenant_id, &order, Event::Returned(returns))?
+                    .map_or(Ok(()), |update| update.save(db, now))
+            })
+        };
+        self.pools.writes.run(store).await.map_err(|error| error.problem(""))
     }
 
     async fn track(
@@ -307,15 +330,12 @@ fn load(db: &mut Db, tenant_id: &TenantId, reference: &str, read_at: Timestamp) 
     db.snapshot(|db| {
         let Some(row) = order::by_reference(db, tenant_id, reference)? else { return Ok(None) };
         let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;
-        let refunds = refund::read(&refund::of_order(db, tenant_id, &row.order_id)?)?;
+
         let erp = connection::find(db, tenant_id, Destination::Erp)?;
         let facts = Facts {
             mappings: erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default(),
             order_id: row.order_id.clone(),
-            order: order::whole(db, tenant_id, &row)?,
-            status: row.status,
-            fulfilment: row.fulfilment,
-            ledger: Ledger { shipments: shipment::read(&shipments)?, refunds },
+            ledger: ledger::load(db, tenant_id, &row)?,
             erased: row.erased_at.is_some(),
             is_current: row.updated_at <= read_at && !lifecycle::has_pending_change(db, tenant_id, &row)?,
         };

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use crate::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification};
 use crate::db::{self, DbError, Pool};
 use crate::id::{OrderId, TenantId};
+use crate::order::ledger;
 use crate::store::order::Status;
 
 mod compare;
@@ -282,11 +283,15 @@ impl Reconciler {
     async fn lookup_message(&self, order: &Order) -> Result<Outgoing, Failure> {
         let order_id = order.position.order_id.clone();
         let reference = order.reference.clone();
-        let read =
-            self.with_db(move |db, tenant, _| Ok((local::latest_export(db, tenant, &order_id)?, db.now()?))).await;
-        let (export, now) = read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
+        let read = self
+            .with_db(move |db, tenant, _| {
+                let ledger = ledger::load_if_changed(db, tenant, &order_id)?.map(Box::new);
+                Ok((local::latest_export(db, tenant, &order_id)?, ledger, db.now()?))
+            })
+            .await;
+        let (export, ledger, now) = read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
         let (message_id, payload) = export.unwrap_or_else(|| local::placeholder(&order.position.order_id, &reference));
-        Outgoing::new(&message_id, &payload, 1, now)
+        Ok(Outgoing { ledger, ..Outgoing::new(&message_id, &payload, 1, now)? })
     }
 
     /// Counts the result and reports a difference. With `fix`, it also queues a re-export.

@@ -19,7 +19,8 @@ use crate::{Access, Failure, Settings};
 
 mod message;
 
-pub use message::{Fulfilment, ShopGateway, ShopMessage, ShopOutgoing, Subject};
+pub use message::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
+pub use model::ledger::Fulfilment;
 
 /// A shop platform. Implementations are stateless.
 pub trait ShopConnector: Send + Sync {
@@ -134,6 +135,7 @@ pub enum Stage {
 
 /// An order as it was in the shop at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct Snapshot {
     /// For a deleted order, the stage before its deletion.
     pub stage: Stage,
@@ -145,6 +147,8 @@ pub struct Snapshot {
     pub incomplete: bool,
     /// Whether the shop has ever marked the order as delivered.
     pub completed: bool,
+    /// Whether its status says that the goods wait.
+    pub on_hold: bool,
     /// A value that differs between two orders with the same id.
     pub identity: Option<String>,
     /// When the checkout began, by the shop's clock.
@@ -174,6 +178,7 @@ impl Default for Snapshot {
             deleted: false,
             incomplete: false,
             completed: false,
+            on_hold: false,
             identity: None,
             created_at: None,
             modified_at: None,

@@ -308,19 +308,10 @@ impl Ledger {
         self.repay_overpayment();
     }
 
-    /// Fails unless the order takes payments. It does while it is being cancelled, because the ERP
-    /// may decline.
-    pub fn check_payable(&self) -> Result<(), Rejection> {
-        match self.state {
-            OrderState::Rejected | OrderState::Abandoned | OrderState::Cancelled(_) => {
-                Err(Rejection::WrongState(self.state))
-            }
-            _ => Ok(()),
-        }
-    }
-
     fn pay(&mut self, payment: &Payment) -> Result<(), Rejection> {
-        self.check_payable()?;
+        if !self.state.takes_payments() {
+            return Err(Rejection::WrongState(self.state));
+        }
         self.check_currency(&payment.currency)?;
         // A refund that is dated after this payment did move money, although it was reported first.
         let mut available = payment.amount;
@@ -336,6 +327,14 @@ impl Ledger {
         }
         self.paid += payment.amount;
         Ok(())
+    }
+
+    /// Counts the shop's payment, which an operator has booked by hand. What exceeds the order
+    /// belongs to an edit that was made by hand, too.
+    pub fn adopt_payment(&mut self, amount: Decimal) {
+        if self.paid.is_zero() {
+            self.paid = self.balance().payable().map_or(amount, |unpaid| unpaid.min(amount));
+        }
     }
 
     fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), Rejection> {

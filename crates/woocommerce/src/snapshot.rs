@@ -47,6 +47,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         deleted,
         incomplete: order::is_blank(&body),
         completed: text(&body, "date_completed_gmt").is_some(),
+        on_hold: matches!(status.as_ref(), "on-hold" | "pending"),
         identity: text(&body, "order_key").map(|key| shortened(&key)),
         created_at: instant(&body, "date_created_gmt"),
         // An order in the trash may still have the date of its last edit.

@@ -105,6 +105,7 @@ fn label(Difference { field, line, .. }: &Difference) -> String {
         Field::PickupPoint => "Pickup point",
         Field::Note => "Customer's note",
         Field::Hold => "Payment method",
+        Field::CreditNote => "Credit note",
     };
     if line.is_empty() { name.to_owned() } else { format!("{name} of {line}") }
 }
@@ -136,6 +137,7 @@ fn topic(code: IssueCode) -> &'static str {
         | C::PaymentAwaitingOrder
         | C::PaymentAwaitingRefund
         | C::PaymentMismatch
+        | C::PaymentDue
         | C::PaymentNotSent => "A payment needs attention",
         C::RefundedGoodsOpen
         | C::RefundedButShipped
@@ -147,7 +149,7 @@ fn topic(code: IssueCode) -> &'static str {
         | C::RefundMissing
         | C::RefundDeleted
         | C::PaidNotRefunded => "A refund needs attention",
-        C::ShortDelivery | C::GoodsReturned | C::ParcelNotRecorded => "A delivery needs attention",
+        C::ShortDelivery | C::GoodsReturned | C::GoodsStopped | C::ParcelNotRecorded => "A delivery needs attention",
         C::StockUnknown | C::StockRejected => "Some stock is not synced",
     }
 }

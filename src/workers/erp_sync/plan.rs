@@ -5,16 +5,17 @@
 //! a short delivery.
 
 use connector::erp::changes::{Parcel, SoldLine};
-use model::order::{Order, OrderLine};
+use model::ledger::{Goods, Ledger, OrderState, Returns};
+use model::order::OrderLine;
 use rust_decimal::Decimal;
 
 use crate::connectors::ChangedSale;
 use crate::connectors::mapping::Mappings;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode};
-use crate::store::order::{Fulfilment, Status};
-use crate::store::refund::refunded_of;
-use crate::store::shipment::{Ledger, Shipment, ShippedLine, Tracking, shipped_of};
+use crate::store::order::Fulfilment;
+
+use crate::store::shipment::{Shipment, ShippedLine, Tracking};
 
 /// An order accepts no more shipments than this.
 const MAX_SHIPMENTS: usize = 100;
@@ -24,15 +25,9 @@ const MAX_SHIPMENTS: usize = 100;
 pub struct Facts {
     /// The order's id.
     pub order_id: OrderId,
-    /// Its content.
-    pub order: Order,
     /// The mappings of the ERP's connection.
     pub mappings: Mappings,
-    /// Its status.
-    pub status: Status,
-    /// How much of it is shipped.
-    pub fulfilment: Fulfilment,
-    /// Its shipments and refunds.
+    /// Its content, state, money and goods.
     pub ledger: Ledger,
     /// Whether its personal data was erased.
     pub erased: bool,
@@ -48,6 +43,8 @@ pub enum Action {
     Ship(Shipment),
     /// Replace the tracking data of the shipment with this `externalShipmentId`.
     Track(String, Tracking),
+    /// Record what has come back so far.
+    Return(Returns),
     /// Record that nothing is left to ship.
     Fulfil,
     /// Cancel the order, here and in the shop.
@@ -59,27 +56,36 @@ pub enum Action {
 /// Returns what has to be done about an order, in order.
 #[must_use]
 pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
-    let lines = sale.match_lines(&facts.order, &facts.mappings);
-    let mut actions = shipments(sale, &lines, facts);
+    let lines = sale.match_lines(&facts.ledger.order, &facts.mappings);
+    let mut ledger = facts.ledger.clone();
+    let mut actions = shipments(sale, &lines, facts, &mut ledger);
+    let is_finish_recorded =
+        ledger.fulfilment == Fulfilment::Shipped || actions.iter().any(|action| matches!(action, Action::Ship(_)));
+    ledger.returns = returns(sale, &lines, &ledger);
+    if ledger.returns != facts.ledger.returns {
+        actions.extend(ledger.returns.clone().map(Action::Return));
+    }
     if !facts.is_current {
         return actions;
     }
-    let refunded: Decimal = facts.ledger.refunds.iter().map(|refund| refund.amount).sum();
     // The shop has then settled everything with the customer.
-    let is_refunded = !refunded.is_zero() && facts.order.gross() == Some(refunded);
+    let is_refunded = ledger.balance().is_refunded_in_full();
     let has_parcels = !sale.parcels.is_empty();
+    let is_all_back =
+        !sale.returns.is_empty() && lines.iter().all(|(line, sold)| sold.is_none_or(|sold| sold.kept(line).is_zero()));
+    let customer_has_goods = has_parcels && !is_all_back;
     let raise = |code| Action::Raise(Issue::new(code));
-    match (facts.status, sale.cancelled) {
-        (Status::Confirmed, true) if !has_parcels => actions.push(Action::Cancel),
-        (Status::Confirmed | Status::Cancelled, true) => {
-            actions.extend((has_parcels && !is_refunded).then(|| raise(IssueCode::CancelledAfterShipping)));
+    match (ledger.state, sale.cancelled) {
+        (OrderState::Confirmed | OrderState::CancelDeclined(_), true) if !customer_has_goods => {
+            actions.push(Action::Cancel)
         }
-        (Status::Cancelled, false) => actions.push(raise(IssueCode::ReopenedInErp)),
-        (Status::Confirmed, false) if sale.is_finished && !is_refunded => {
-            let missing = missing(&lines, &facts.ledger);
-            let is_recorded = facts.fulfilment == Fulfilment::Shipped
-                || actions.iter().any(|action| matches!(action, Action::Ship(_)));
-            if !is_recorded && (has_parcels || missing.is_empty()) {
+        (OrderState::Confirmed | OrderState::CancelDeclined(_) | OrderState::Cancelled(_), true) => {
+            actions.extend((customer_has_goods && !is_refunded).then(|| raise(IssueCode::CancelledAfterShipping)));
+        }
+        (OrderState::Cancelled(_), false) => actions.push(raise(IssueCode::ReopenedInErp)),
+        (OrderState::Confirmed | OrderState::CancelDeclined(_), false) if sale.is_finished && !is_refunded => {
+            let missing = missing(&lines, &ledger);
+            if !is_finish_recorded && (has_parcels || missing.is_empty()) {
                 actions.push(Action::Fulfil);
             }
             if !missing.is_empty() {
@@ -87,11 +93,19 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
             }
         }
         // Goods are still to leave. Or our own export or cancellation is open, and finds the sale.
-        (Status::Confirmed, false) | (Status::Accepted | Status::Rejected | Status::Cancelling, _) => {}
+        _ => {}
     }
-    let returns = sale.returns.iter().take(MAX_SHIPMENTS).filter(|_| !is_refunded);
-    actions.extend(returns.map(|name| Action::Raise(Issue::new(IssueCode::GoodsReturned).subject(name).value(name))));
     actions
+}
+
+/// What the customer no longer has of the recorded shipments.
+fn returns(sale: &ChangedSale, lines: &[Line<'_>], ledger: &Ledger) -> Option<Returns> {
+    let latest = sale.returns.last()?.clone();
+    let item = |(line, sold): &Line<'_>| {
+        let qty = ledger.goods_of(line).shipped - sold.filter(|sold| !sold.is_service)?.kept(line);
+        line.line_id.clone().filter(|_| qty > Decimal::ZERO).map(|line_id| ShippedLine { line_id, qty })
+    };
+    Some(Returns { latest, items: lines.iter().filter_map(item).collect() })
 }
 
 /// A product line of the order, and its line in the sale.
@@ -104,8 +118,11 @@ fn is_service((_, sold): &Line<'_>) -> bool {
 /// Describes the goods that are neither shipped nor refunded.
 fn missing(lines: &[Line<'_>], ledger: &Ledger) -> Vec<String> {
     let describe = |(line, sold): &Line<'_>| {
-        let shipped = sold.map(|sold| sold.shipped(None, line)).unwrap_or_default();
-        let qty = line.qty - shipped - refunded_of(line, &ledger.refunds);
+        // Shipments do not list a line without an id, nor more than was ordered at the time.
+        let recorded = ledger.goods_of(line);
+        let at_least =
+            |sold: &SoldLine| if line.line_id.is_some() { sold.kept(line) } else { sold.shipped(None, line) };
+        let qty = Goods { shipped: recorded.shipped.max(sold.map(at_least).unwrap_or_default()), ..recorded }.open();
         let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or_default();
         (qty > Decimal::ZERO).then(|| format!("{} of '{name}'", qty.normalize()))
     };
@@ -113,10 +130,13 @@ fn missing(lines: &[Line<'_>], ledger: &Ledger) -> Vec<String> {
 }
 
 /// Every parcel becomes a shipment, whether or not it contains anything that is still open.
-fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts) -> Vec<Action> {
+fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut Ledger) -> Vec<Action> {
     let mut parcels: Vec<&Parcel> = sale.parcels.iter().collect();
     parcels.sort_by_key(|parcel| (parcel.shipped_at, parcel.id));
-    let (mut actions, mut left_out, mut ledger) = (Vec::new(), Vec::new(), facts.ledger.clone());
+    let mut actions = Vec::new();
+    let mut left_out = Vec::new();
+    // A sale that has yet to get more goods from us only looks finished.
+    let is_finished = sale.is_finished && (facts.is_current || missing(lines, ledger).is_empty());
     for (index, parcel) in parcels.iter().enumerate() {
         let (parts, later) = (parcel.shipments(), &parcels[index + 1..]);
         let count = parts.len();
@@ -132,7 +152,7 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts) -> Vec<Actio
             } else if ledger.shipments.len() >= MAX_SHIPMENTS {
                 left_out.push(name);
             } else {
-                let is_final = sale.is_finished && later.is_empty();
+                let is_final = is_finished && later.is_empty();
                 let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;
                 let shipment = Shipment {
                     order_id: facts.order_id.to_string(),
@@ -141,7 +161,7 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts) -> Vec<Actio
                     tracking_number,
                     tracking_url,
                     shipped_at,
-                    items: if part == 1 { items(parcel, later, is_final, lines, &ledger) } else { Vec::new() },
+                    items: if part == 1 { items(parcel, later, is_final, lines, ledger) } else { Vec::new() },
                     last: Some(is_final && part == count),
                 };
                 ledger.shipments.push(shipment.clone());
@@ -160,10 +180,10 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts) -> Vec<Actio
 /// parcel with one of their components, and services for the parcel that finishes the order.
 fn items(parcel: &Parcel, later: &[&Parcel], is_final: bool, lines: &[Line<'_>], ledger: &Ledger) -> Vec<ShippedLine> {
     let item = |(line, sold): &Line<'_>| {
-        let (sold, recorded) = ((*sold)?, shipped_of(line, &ledger.shipments));
+        let (sold, recorded) = ((*sold)?, ledger.goods_of(line).shipped);
         let is_in = |parcel: &Parcel| sold.moves.iter().any(|(id, _)| *id == parcel.id);
         let qty = if sold.is_service && is_final {
-            ledger.open_of(line)
+            ledger.goods_of(line).open()
         } else if sold.kits_delivered.is_some() && is_in(parcel) && !later.iter().any(|parcel| is_in(parcel)) {
             sold.shipped(None, line) - recorded
         } else {

@@ -10,15 +10,13 @@ use std::time::Duration;
 
 use chrono::NaiveDate;
 use connector::shop::{ShopRefund, Snapshot, Stage};
-use model::order::Order;
-use rust_decimal::Decimal;
+use model::ledger::Ledger;
 
 use crate::connectors::Capabilities;
 use crate::db::Timestamp;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode, State};
 use crate::problem::Code;
-use crate::store::order::{CancelledBy, Fulfilment, Status};
 
 mod changes;
 mod import;
@@ -108,40 +106,23 @@ pub enum EventKind {
 
 /// Our order.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct OurOrder {
     /// Our id of the order, not the shop's.
     pub order_id: OrderId,
     /// The `Snapshot::identity` of the shop's order that it was imported from.
     pub identity: Option<String>,
-    /// The stored order with all its lines.
-    pub content: Order,
-    /// How far its export or cancellation has come.
-    pub status: Status,
-    /// Whether the ERP rejected it, and no operator has decided yet.
-    pub awaits_decision: bool,
+    /// Its content, state, money and goods.
+    pub ledger: Ledger,
     /// Whether its personal data was erased.
     pub erased: bool,
     /// Its version, for `If-Match`.
     pub version: i64,
     /// Its number in the ERP.
     pub erp_reference: Option<String>,
-    /// Whether its goods wait for its payment.
-    pub held: bool,
-    /// Who cancelled it.
-    pub cancelled_by: Option<CancelledBy>,
     /// Its version when it was last reopened.
     pub reopened_version: Option<i64>,
-    /// Whether a product was refunded that has not been shipped.
-    pub has_refunded_unshipped: bool,
-    /// The sum of its payments.
-    pub paid: Decimal,
-    /// The sum of its refunds.
-    pub refunded: Decimal,
     /// The shop's ids of its refunds, and whether the inbox submitted each.
     pub refunds: Vec<(String, bool)>,
-    /// How much of it is shipped.
-    pub fulfilment: Fulfilment,
     /// When it was imported.
     pub created_at: Timestamp,
     /// When its first shipment became known.
@@ -155,7 +136,7 @@ pub struct OurOrder {
 impl OurOrder {
     /// Whether the order is still to be fulfilled, or may be once an operator has decided.
     fn is_active(&self) -> bool {
-        matches!(self.status, Status::Accepted | Status::Confirmed) || self.awaits_decision
+        self.ledger.state.is_active()
     }
 }
 
@@ -199,6 +180,10 @@ pub enum Step {
     Reopen(Option<i64>),
     /// `orders.fulfil` on this version of the order.
     Fulfil(i64),
+    /// `orders.hold`, which begins a hold, on this version of the order.
+    Hold(i64),
+    /// `orders.hold`, which ends a hold, on this version of the order.
+    Release(i64),
     /// `refunds.withdraw` for the shop's refund with this id.
     WithdrawRefund(String),
     /// `refunds.create` for the shop's refund with this id.
@@ -218,6 +203,8 @@ impl fmt::Display for Step {
             Step::Reopen(None) => formatter.write_str("reopen"),
             Step::Reopen(Some(version)) => write!(formatter, "reopen-{version}"),
             Step::Fulfil(version) => write!(formatter, "fulfil-{version}"),
+            Step::Hold(version) => write!(formatter, "hold-{version}"),
+            Step::Release(version) => write!(formatter, "release-{version}"),
             Step::WithdrawRefund(id) => write!(formatter, "withdraw-{id}"),
             Step::Refund(id) => write!(formatter, "refund-{id}"),
         }
@@ -356,7 +343,7 @@ impl<'a> Plan<'a> {
 
     fn raise(&mut self, issue: Issue) {
         let is_same = |action: &Action| match action {
-            Action::Raise(other) => other.code == issue.code && other.subject == issue.subject,
+            Action::Raise(other) => other.is(&issue),
             _ => false,
         };
         if !self.actions.iter().any(is_same) {

@@ -17,6 +17,7 @@ use crate::commands::create_order::CreateOrder;
 use crate::commands::create_payment::CreatePayment;
 use crate::commands::create_refund::CreateRefund;
 use crate::commands::fulfil_order::FulfilOrder;
+use crate::commands::hold_order::HoldOrder;
 use crate::commands::put_order::PutOrder;
 use crate::commands::reopen_order::ReopenOrder;
 use crate::commands::withdraw_refund::WithdrawRefund;
@@ -26,12 +27,13 @@ use crate::db::{self, Db, DbError, Timestamp};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
 use crate::issues::{self, Issue, IssueCode, State};
+use crate::order::ledger;
 use crate::problem::{Code, Problem};
 use crate::store::api_key::{Principal, internal};
 use crate::store::connection::{self, Destination, NO_ERP};
 use crate::store::order::{self, OrderRow};
 use crate::store::refund;
-use crate::store::shipment::{self, Ledger};
+use crate::store::shipment;
 use crate::store::shop::events::{self, Event, Source};
 use crate::store::shop::snapshots::{self, ShopOrder};
 use crate::store::shop::{self, OrderKey, Shop};
@@ -273,6 +275,7 @@ impl Job<'_> {
             Step::Cancel(_) => self.submit_as::<CancelOrder>(step, of_order(request, None)).await,
             Step::Reopen(_) => self.submit_as::<ReopenOrder>(step, of_order(request, None)).await,
             Step::Fulfil(_) => self.submit_as::<FulfilOrder>(step, of_order(request, None)).await,
+            Step::Hold(_) | Step::Release(_) => self.submit_as::<HoldOrder>(step, of_order(request, None)).await,
             Step::WithdrawRefund(_) => self.submit_as::<WithdrawRefund>(step, of_order(request, None)).await,
         }
     }
@@ -339,7 +342,7 @@ impl Job<'_> {
                     if !is_next || !events::complete(db, &event.tenant_id, &event.event_id, keep_until)? {
                         return Ok(None);
                     }
-                    issues::replace(db, &event, &raised, &facts.current.summary, facts.now)?;
+                    issues::replace(db, &event, &raised, &facts.current.summary, facts.ours.is_some(), facts.now)?;
                     let stored = issues::of_order(db, &key)?;
                     let forget_at = if stored.iter().any(|(_, state)| *state == State::Open) {
                         None
@@ -433,11 +436,10 @@ fn load_our_order(
     identity: Option<String>,
     now: Timestamp,
 ) -> Result<OurOrder, DbError> {
-    let content = order::whole(db, &key.tenant_id, &row)?;
-    let (paid, refunded) = row.paid_and_refunded()?;
+    let ledger = ledger::load(db, &key.tenant_id, &row)?;
     let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
-    let ledger = Ledger { shipments: shipment::read(&shipment_rows)?, refunds: refund::read(&refund_rows)? };
+
     let refunds = refund_rows
         .into_iter()
         .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
@@ -450,24 +452,16 @@ fn load_our_order(
     let edits = [PutOrder::SPEC.name, AmendOrder::SPEC.name, correction];
     Ok(OurOrder {
         identity,
-        has_refunded_unshipped: ledger.has_refunded_unshipped(&content),
-        content,
         erp_reference: row.erp_reference.clone(),
-        held: row.held,
-        cancelled_by: row.cancelled_by,
         reopened_version: row.reopened_version,
-        status: row.status,
-        awaits_decision: row.has_open_rejection(),
         erased: row.erased_at.is_some(),
         version: row.version,
-        paid,
-        refunded,
         refunds: refunds.collect(),
-        fulfilment: row.fulfilment,
         created_at: row.created_at,
         shipped_at: shipped_at.min(),
         corrected_at: shop::corrected_at(db, key, &row, &edits)?,
         has_corrected_address: shop::has_executed(db, key, &row, correction)?,
         order_id: row.order_id,
+        ledger,
     })
 }

@@ -13,7 +13,7 @@ use crate::json::{self, Json};
 use crate::on_db;
 use crate::outbox::Kind;
 use crate::store::order::{self, Identity, Status, identity};
-use crate::store::shipment::Ledger;
+
 use crate::workers::reconcile::reexport::{ExportState, export_states};
 
 /// A keyset pagination cursor over a tenant's orders.
@@ -158,8 +158,8 @@ pub(super) fn latest_export(
     let row = row.map(|reference| order::by_reference(db, tenant_id, reference)).transpose()?.flatten();
     let Some((export, row)) = export.zip(row) else { return Ok(Some((message_id, payload))) };
     let order = order::whole(db, tenant_id, &row)?;
-    let has_refunded_goods = Ledger::load(db, tenant_id, order_id)?.has_refunded_goods();
-    let export = message::updated_export(export, &order, has_refunded_goods);
+
+    let export = message::updated_export(export, &order);
     Ok(Some((message_id, export.to_string())))
 }
 

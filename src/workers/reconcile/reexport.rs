@@ -10,19 +10,17 @@ use std::time::Duration;
 use diesel::prelude::*;
 
 use crate::connectors::MessageType;
-use crate::db::schema::{claims, operations, orders, outbox};
+use crate::db::schema::{orders, outbox};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
+use crate::order::lifecycle;
 use crate::outbox::{self as messages, Cause, Kind, State};
 use crate::store::audit_log::{self, Entry};
 use crate::store::order::{self, Change, Status};
 
 /// How long to wait for a concurrent transaction that has locked the order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
-
-/// The command name of a re-export's operation. Clients cannot submit it.
-const COMMAND: &str = "orders.repeat";
 
 /// The state of an order's latest export.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,10 +95,10 @@ pub fn reexport(
         let (Some(ExportState::Delivered(message_id)), Status::Confirmed) = (export_state, order.status) else {
             return Ok(false);
         };
-        let operation_id = format!("op_{}", uuid::Uuid::new_v4().simple());
+        let operation_id = lifecycle::new_operation_id();
         let now = db.now()?;
         let cause = Cause { tenant_id, operation_id: &operation_id, trace_id: request.trace_id, now, has_erp: true };
-        begin_operation(db, cause, order_id, request.who)?;
+        lifecycle::begin_operation(db, cause, order_id, request.who)?;
         messages::repeat(db, cause, &message_id)?;
         let change = Change { operation_id: Some(&operation_id), ..Change::default() };
         order::change(db, tenant_id, &order, &change, now)?;
@@ -118,35 +116,4 @@ pub fn reexport(
         audit_log::record(db, &entry)?;
         Ok(true)
     })
-}
-
-/// Inserts an operation that no client submitted. It gets a claim like any other, so that retention
-/// deletes it.
-fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &OrderId, who: &str) -> Result<(), DbError> {
-    let claim = (
-        claims::tenant_id.eq(cause.tenant_id),
-        claims::client_id.eq(who),
-        claims::command.eq(COMMAND),
-        claims::idempotency_key.eq(cause.operation_id),
-        claims::fingerprint.eq(""),
-        claims::operation_id.eq(cause.operation_id),
-        claims::created_at.eq(cause.now),
-    );
-    on_db!(&mut *db, conn => diesel::insert_into(claims::table).values(claim).execute(conn))?;
-    let operation = (
-        operations::tenant_id.eq(cause.tenant_id),
-        operations::operation_id.eq(cause.operation_id),
-        operations::client_id.eq(who),
-        operations::command.eq(COMMAND),
-        operations::idempotency_key.eq(cause.operation_id),
-        operations::status.eq("processing"),
-        operations::order_id.eq(order_id),
-        operations::reply_status.eq(200),
-        operations::reply_content_type.eq("application/json"),
-        operations::trace_id.eq(cause.trace_id),
-        operations::created_at.eq(cause.now),
-        operations::updated_at.eq(cause.now),
-    );
-    on_db!(db, conn => diesel::insert_into(operations::table).values(operation).execute(conn))?;
-    Ok(())
 }

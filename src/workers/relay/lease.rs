@@ -17,11 +17,12 @@ use super::due;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::OrderId;
+use crate::order::ledger;
 use crate::outbox::attempt::{self, AttemptCode};
 use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Connection};
-use crate::{load_skip_locked, on_db};
+use crate::{connectors, load_skip_locked, on_db};
 
 /// How long a relay waits for another one that is leasing from the same connection.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
@@ -168,12 +169,34 @@ fn choose(
         if selection != Selection::Expired && !blocked.is_empty() {
             ordering::postpone(db, &connection.tenant_id, &blocked, now)?;
         }
+        if follows_ledger(connection) && !found.is_empty() {
+            // Of two concurrent attempts, the one with the older ledger could write last.
+            let busy = orders_in_flight(db, connection, now)?;
+            found.retain(|candidate| !busy.contains(&candidate.order_id));
+        }
         if has_seen_all || found.len() >= wanted {
             break;
         }
     }
     found.truncate(wanted);
     Ok(found)
+}
+
+fn follows_ledger(connection: &Connection) -> bool {
+    connectors::driver(&connection.kind).is_some_and(|driver| driver.follows_ledger())
+}
+
+/// The orders with a running attempt in the connection's other queue.
+fn orders_in_flight(db: &mut Db, connection: &Connection, now: Timestamp) -> Result<Vec<OrderId>, DbError> {
+    Ok(on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(&connection.tenant_id))
+        .filter(outbox::destination.eq_any(connection.destination.sharing()))
+        .filter(outbox::destination.ne(connection.destination))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::state.eq(State::Leased))
+        .filter(outbox::next_attempt_at.gt(now))
+        .select(outbox::order_id)
+        .load(conn))?)
 }
 
 fn candidates(
@@ -293,6 +316,7 @@ fn begin_attempts(
         unknown_since: candidate.unknown_since.map(|since| since.min(now)),
         stalled_at: connection.stalled_at.filter(|at| *at <= now),
         not_found_since: None,
+        ledger: None,
         restored_at: connection.restored_at,
         resend_requested: candidate.resend_requested != 0,
         destination_changed: candidate.destination_changed != 0 && candidate.unknown_since.is_some(),
@@ -301,5 +325,10 @@ fn begin_attempts(
         is_probe,
         connection_created_at: connection.created_at,
     });
-    leased.map(|leased| Ok(Leased { not_found_since: attempt::not_found_since(db, &leased)?, ..leased })).collect()
+    let follows_ledger = follows_ledger(connection);
+    let complete = |leased: Leased| {
+        let ledger = if follows_ledger { ledger::load_if_changed(db, tenant_id, &leased.order_id)? } else { None };
+        Ok(Leased { not_found_since: attempt::not_found_since(db, &leased)?, ledger: ledger.map(Box::new), ..leased })
+    };
+    leased.map(complete).collect()
 }

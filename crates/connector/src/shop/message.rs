@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use model::body::Body;
 use model::json::Json;
+use model::ledger::Fulfilment;
 use model::shipment::Shipment;
 use model::time::Timestamp;
 
@@ -37,18 +38,6 @@ pub enum Subject {
     Shipping,
     /// The cancellation of the order.
     Cancellation,
-}
-
-model::token_enum! {
-    /// How much of an order has left the warehouse.
-    pub enum Fulfilment {
-        /// Nothing has shipped.
-        Open = "open",
-        /// Some goods have shipped, and more will.
-        Partly = "partly",
-        /// Nothing is left to ship.
-        Shipped = "shipped",
-    }
 }
 
 /// What a shop is told about one of its orders.

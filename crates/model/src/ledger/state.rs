@@ -110,6 +110,12 @@ impl OrderState {
         matches!(self, OrderState::Confirmed | OrderState::CancelDeclined(_))
     }
 
+    /// Whether it takes payments. It does while it is being cancelled, because the ERP may decline.
+    #[must_use]
+    pub fn takes_payments(self) -> bool {
+        !matches!(self, OrderState::Rejected | OrderState::Abandoned | OrderState::Cancelled(_))
+    }
+
     /// Whether it is cancelled, and the ERP can no longer decline.
     #[must_use]
     pub fn is_cancelled(self) -> bool {

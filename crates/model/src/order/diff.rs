@@ -38,6 +38,8 @@ pub enum Field {
     Note,
     /// The goods no longer wait for the payment. The values are the payment methods.
     Hold,
+    /// What a refund credits. [`Difference::line`] is the refund's id.
+    CreditNote,
 }
 
 /// One change, with both values as display text.
@@ -53,6 +55,14 @@ pub struct Difference {
     pub new: String,
 }
 
+impl Difference {
+    /// The change that takes this one back.
+    #[must_use]
+    pub fn reversed(&self) -> Difference {
+        Difference { old: self.new.clone(), new: self.old.clone(), ..self.clone() }
+    }
+}
+
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Difference { field, line, old, new } = self;
@@ -64,6 +74,7 @@ impl fmt::Display for Difference {
             Field::Hold => return write!(f, "the goods no longer wait for a payment by {old}"),
             Field::Price => &format!("the price of {line}"),
             Field::Product => "a line",
+            Field::CreditNote => &format!("the credit note of refund {line}"),
             Field::Sku => &format!("the SKU of {line}"),
             Field::Options => &format!("the options of {line}"),
             Field::ShippingAddress => "the shipping address",

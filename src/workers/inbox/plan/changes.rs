@@ -7,7 +7,6 @@ use model::order::{Address, Order};
 use super::{OurOrder, Plan, Step};
 use crate::body::Body;
 use crate::issues::{Issue, IssueCode, State};
-use crate::store::order::Status;
 
 pub(super) const CHANGE_ISSUES: &[IssueCode] = &[IssueCode::OrderChanged, IssueCode::ChangeConflict];
 
@@ -34,13 +33,13 @@ impl<'a> Plan<'a> {
         let has_issue = CHANGE_ISSUES.iter().any(|code| self.find(*code, State::Open).is_some());
         let merged = baseline
             .filter(|_| ours.has_corrected_address && !has_issue)
-            .map(|baseline| with_our_addresses(&ours.content, baseline, wanted));
+            .map(|baseline| with_our_addresses(&ours.ledger.order, baseline, wanted));
         let wanted = merged.as_ref().unwrap_or(wanted);
-        let changes = self.differences(ours, &ours.content, wanted);
+        let changes = self.differences(ours, &ours.ledger.order, wanted);
         if changes.is_empty() {
             let was_changed_by_hand = self.find(IssueCode::OrderChanged, State::Closed).is_some()
                 && !self.has_submitted(|step| matches!(step, Step::Amend(_)));
-            if was_changed_by_hand && shop_has_changed && ours.status == Status::Confirmed {
+            if was_changed_by_hand && shop_has_changed && ours.ledger.state.is_in_erp() {
                 self.raise(Issue::new(IssueCode::ChangeReverted).subject(event_id));
             }
             return;
@@ -59,21 +58,15 @@ impl<'a> Plan<'a> {
         let correction_may_be_newer =
             ours.corrected_at.is_some_and(|at| at > self.facts.received_at || baseline.is_none());
         let restores_old_address =
-            ours.has_corrected_address && restores_address(&ours.content, baseline.unwrap_or(wanted), wanted);
+            ours.has_corrected_address && restores_address(&ours.ledger.order, baseline.unwrap_or(wanted), wanted);
         let would_undo_correction = correction_may_be_newer || restores_old_address;
-        let step = match ours.status {
-            _ if conflict.is_some() || would_undo_correction => {
-                let issue = issue(IssueCode::ChangeConflict);
-                let advice = "The old address is the corrected one, so check which is right.";
-                let is_about_address = ours.has_corrected_address && restores_address(&ours.content, wanted, wanted);
-                return self.raise(if is_about_address { issue.detail(advice) } else { issue });
-            }
-            Status::Confirmed if self.facts.erp.amends => Step::Amend(ours.version),
-            Status::Confirmed => {
-                return self.raise(issue(IssueCode::OrderChanged).detail("The ERP has it as it was before."));
-            }
-            _ => Step::Replace(ours.version),
-        };
+        if conflict.is_some() || would_undo_correction {
+            let issue = issue(IssueCode::ChangeConflict);
+            let advice = "The old address is the corrected one, so check which is right.";
+            let is_about_address = ours.has_corrected_address && restores_address(&ours.ledger.order, wanted, wanted);
+            return self.raise(if is_about_address { issue.detail(advice) } else { issue });
+        }
+        let step = if ours.ledger.state.is_in_erp() { Step::Amend(ours.version) } else { Step::Replace(ours.version) };
         if let Some(rejection) = self.submit(step, &wanted.to_json()) {
             self.raise(issue(IssueCode::OrderChanged).detail(&rejection.detail));
         }
@@ -84,10 +77,12 @@ impl<'a> Plan<'a> {
         let mut differences = diff::between(old, new);
         differences.retain(|difference| match difference.field {
             // Ignore a renamed SKU after the export: the sale's line already has its product.
-            Field::Sku => ours.status != Status::Confirmed,
+            Field::Sku => !ours.ledger.state.is_in_erp(),
             // Amend the hold only if no payment will end it: after a switch to cash on delivery, or
             // if the payment was lower by a refund that we have not stored.
-            Field::Hold => ours.held && (self.facts.current.payment.is_none() || !ours.paid.is_zero()),
+            Field::Hold => {
+                ours.ledger.awaits_payment && (self.facts.current.payment.is_none() || !ours.ledger.paid.is_zero())
+            }
             _ => true,
         });
         differences
@@ -100,7 +95,7 @@ impl<'a> Plan<'a> {
         let was_skipped = previous.stage == Stage::Cancelled
             || self.has(IssueCode::OrderReopened)
             || self.has(IssueCode::ReopenWaiting);
-        let is_back = ours.status == Status::Confirmed || ours.reopened_version.is_some();
+        let is_back = ours.ledger.state.is_in_erp() || ours.reopened_version.is_some();
         previous.order.as_ref().ok().filter(|_| !(was_skipped && is_back))
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use connector::shop::{Snapshot, Stage};
+use rust_decimal::Decimal;
 
 use super::{Action, EventKind, Facts, Plan, Step};
 use crate::body::Body;
@@ -73,7 +74,9 @@ impl Plan<'_> {
             return self.raise(Issue::new(IssueCode::ImportUnconfirmed).subject(status).value(status));
         }
         // Do not import an order that a queued event calls off, as after an outage.
-        if queued.as_ref().is_none_or(|queued| !is_called_off(queued)) || self.is_early(self.began_at()) {
+        // After an edit, though, the refund may only have returned the difference.
+        let ends_it = |queued: &Snapshot| is_called_off(queued) && (queued.deleted || queued.total == current.total);
+        if !queued.as_ref().is_some_and(ends_it) || self.is_early(self.began_at()) {
             self.create();
         }
     }
@@ -124,6 +127,19 @@ impl Plan<'_> {
             self.keep(&[IssueCode::DeletedBeforeImport]);
         } else if current.deleted && was_sale && is_before_first_day == Some(false) {
             self.raise(Issue::new(IssueCode::DeletedBeforeImport));
+        } else if current.stage == Stage::Cancelled && !current.deleted && is_before_first_day == Some(false) {
+            self.check_kept_payment();
+        }
+    }
+
+    /// Cancelling returns no money, whether or not the order was imported.
+    fn check_kept_payment(&mut self) {
+        let current = &self.facts.current;
+        let Some((total, currency)) = current.total.filter(|_| current.payment.is_some()) else { return };
+        let refunded: Decimal = current.refunds.iter().flatten().map(|refund| refund.amount).sum();
+        if total > refunded {
+            let issue = Issue::new(IssueCode::PaidNotRefunded).amount(total - refunded, currency);
+            self.raise(issue.detail("The order was cancelled before it was imported."));
         }
     }
 

@@ -1,7 +1,7 @@
 //! What follows for an order that we have: cancellation, deletion, a failed payment, completion.
 
 use connector::shop::Stage;
-use model::order::LineKind;
+use model::ledger::{Balance, CancelledBy, OrderState};
 use serde_json::json;
 
 use super::changes::CHANGE_ISSUES;
@@ -9,7 +9,8 @@ use super::refunds::Refunds;
 use super::{Facts, OurOrder, Plan, Step};
 use crate::db::Timestamp;
 use crate::issues::{Issue, IssueCode, State};
-use crate::store::order::{Fulfilment, Status};
+use crate::order::decision;
+use crate::store::order::Fulfilment;
 
 impl Plan<'_> {
     pub(super) fn update(&mut self, ours: &OurOrder) {
@@ -24,7 +25,8 @@ impl Plan<'_> {
             self.check_reopened(ours);
             self.pay(ours, &refunds);
         }
-        self.refund(ours, refunds);
+        self.refund(ours, &refunds);
+        self.follow_hold(ours, false);
         self.complete(ours);
     }
 
@@ -43,33 +45,89 @@ impl Plan<'_> {
         let Facts { current, previous, queued, .. } = self.facts;
         let is_taken_back = queued.as_ref().is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
         // Do not cancel a shipped order that the shop has deleted: shops delete old orders.
-        let is_old_news = current.deleted && previous.is_none() && ours.fulfilment != Fulfilment::Open;
+        let is_old_news = current.deleted && previous.is_none() && ours.ledger.fulfilment != Fulfilment::Open;
         let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
         let is_refunded = !is_old_news && self.is_refunded_before_delivery(ours, refunds);
-        let obstacle = if is_refunded { obstacle_to_cancelling(ours) } else { None };
-
-        if current.deleted || is_cancelled || is_refunded {
+        let is_called_off = is_refunded && ours.ledger.is_called_off(self.unrecorded_refunds(ours));
+        let obstacle = (is_refunded && !is_called_off).then(|| obstacle_to_cancelling(ours));
+        // Whether refunds take the whole sale back depends on the total, so its edit goes first.
+        let has_same_total = current.total.map(|(total, _)| total) == ours.ledger.order.gross();
+        if current.deleted || is_cancelled || (is_refunded && has_same_total) {
             self.keep(CHANGE_ISSUES);
         } else {
+            if current.on_hold {
+                self.follow_hold(ours, true);
+            }
             self.revise(ours);
         }
         if let Some(code) = obstacle {
             self.raise(Issue::new(code));
         }
-        let cancels = is_cancelled || (is_refunded && obstacle.is_none());
+        let cancels = is_cancelled || is_called_off;
         // A cancelled order accepts no payment, so the payment goes first.
-        if !(cancels && ours.awaits_decision) {
+        if !(cancels && ours.ledger.state == OrderState::Rejected) {
             self.pay(ours, refunds);
         }
         if cancels {
             self.cancel(ours);
         } else if current.deleted {
             self.check_deleted(ours);
-        } else if current.stage == Stage::Failed && !ours.held {
+        } else if current.stage == Stage::Failed && !ours.ledger.awaits_payment {
             self.raise(Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref()));
         }
-        if !cancels && current.stage != Stage::Refunded {
-            self.check_refunded_goods(ours);
+        if !cancels {
+            self.check_declined_cancellation(ours);
+            self.follow_hold(ours, true);
+            if !self.expected_balance(ours).is_refunded_in_full() {
+                self.check_refunded_goods(ours);
+            }
+        }
+    }
+
+    /// The balance once the shop's refunds are all recorded.
+    pub(super) fn expected_balance(&self, ours: &OurOrder) -> Balance {
+        ours.ledger.balance().with_refund(self.unrecorded_refunds(ours))
+    }
+
+    /// Begins (`on_hold`) or ends a hold, if the shop's order says so. A hold begins before other
+    /// changes, and ends after them.
+    fn follow_hold(&mut self, ours: &OurOrder, on_hold: bool) {
+        let current = &self.facts.current;
+        if ours.ledger.on_hold == on_hold
+            || !ours.is_active()
+            || current.deleted
+            || matches!(current.stage, Stage::Cancelled | Stage::Failed)
+        {
+            return;
+        }
+        // A shop refunds no more than the current total. After a repayment that is less than the
+        // sale, so staff who meant to call the order off have not.
+        let balance = self.expected_balance(ours);
+        let is_in_doubt =
+            current.stage == Stage::Refunded && !balance.credited().is_zero() && !balance.is_refunded_in_full();
+        if on_hold == (current.payment.is_some() && (current.on_hold || is_in_doubt)) {
+            let step = if on_hold { Step::Hold(ours.version) } else { Step::Release(ours.version) };
+            if let Some(rejection) = self.submit(step, &json!({ "onHold": on_hold })) {
+                let change = format!("its status is '{}'", current.status);
+                self.raise(Issue::new(IssueCode::OrderChanged).value(&change).detail(&rejection.detail));
+            }
+        }
+    }
+
+    /// The goods of a declined cancellation wait until the shop takes it back.
+    fn check_declined_cancellation(&mut self, ours: &OurOrder) {
+        let current = &self.facts.current;
+        if let Some(issue) = decision::cancel_declined(&ours.ledger) {
+            self.raise(issue);
+        }
+        if ours.ledger.state != OrderState::CancelDeclined(CancelledBy::Shop)
+            || current.deleted
+            || self.expected_balance(ours).is_refunded_in_full()
+        {
+            return;
+        }
+        if current.stage != Stage::Purchased || self.submit(Step::Reopen(ours.reopened_version), &json!({})).is_some() {
+            self.raise(Issue::new(IssueCode::CancelRejected).detail("The ERP does not cancel it."));
         }
     }
 
@@ -77,14 +135,15 @@ impl Plan<'_> {
     fn is_refunded_before_delivery(&self, ours: &OurOrder, refunds: &Refunds) -> bool {
         let current = &self.facts.current;
         let refunded_at = self.last_refund_at().map_or(self.changed_at(), |at| at.min(self.facts.received_at));
-        let is_return =
-            current.completed || (was_shipped_by(ours, refunded_at) && !self.has(IssueCode::RefundedButShipped));
+        let is_return = was_shipped_by(ours, refunded_at) && !self.has(IssueCode::RefundedButShipped);
+        let is_in_full = current.stage == Stage::Refunded && self.expected_balance(ours).is_refunded_in_full();
         // If operators have booked all the refunds, they have dealt with the order, too.
-        current.stage == Stage::Refunded && !is_return && refunds.any_is_ours && !self.are_refunds_hidden()
+        is_in_full && !is_return && refunds.any_is_ours && !self.are_refunds_hidden()
     }
 
     fn cancel(&mut self, ours: &OurOrder) {
-        if self.find(IssueCode::CancelRejected, State::Closed).is_some() {
+        if self.all(IssueCode::CancelRejected).any(|(issue, state)| *state == State::Closed && issue.subject.is_empty())
+        {
             return self.keep(&[IssueCode::CancelRejected]);
         }
         // Frozen: these texts are part of the command's fingerprint.
@@ -108,7 +167,8 @@ impl Plan<'_> {
     /// The issue stays until an operator closes it, because the goods may leave meanwhile.
     fn check_refunded_goods(&mut self, ours: &OurOrder) {
         self.keep(&[IssueCode::RefundedGoodsOpen]);
-        if self.facts.erp.ships_refunded_goods && ours.has_refunded_unshipped {
+        let has_credited_unshipped = ours.ledger.goods().any(|(_, goods)| goods.open() < goods.unshipped());
+        if self.facts.erp.ships_refunded_goods && has_credited_unshipped {
             self.raise(Issue::new(IssueCode::RefundedGoodsOpen).subject(&ours.refunds.len().to_string()));
         }
     }
@@ -118,15 +178,20 @@ impl Plan<'_> {
     fn complete(&mut self, ours: &OurOrder) {
         let Facts { shop, current, previous, .. } = self.facts;
         let is_due = shop.is_notified
-            && ours.fulfilment == Fulfilment::Shipped
-            && matches!(ours.status, Status::Accepted | Status::Confirmed)
+            && ours.ledger.fulfilment == Fulfilment::Shipped
+            && (ours.ledger.state.is_in_erp() || ours.ledger.state == OrderState::Accepted)
             && current.stage == Stage::Purchased
             && current.payment.is_some()
             && !(current.completed || current.deleted);
         // The snapshots show it, too, in case the process died after the payment or the refund.
-        let has_money_changed = self.has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_)))
-            || previous.as_ref().is_some_and(|was| was.payment.is_none() || was.refund_ids != current.refund_ids);
-        if is_due && has_money_changed && !self.has_submitted(|step| matches!(step, Step::Fulfil(_))) {
+        let has_changed = self.has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_) | Step::Reopen(_)))
+            || previous.as_ref().is_some_and(|was| {
+                was.payment.is_none()
+                    || was.refund_ids != current.refund_ids
+                    || was.total != current.total
+                    || (was.on_hold && !current.on_hold)
+            });
+        if is_due && has_changed && !self.has_submitted(|step| matches!(step, Step::Fulfil(_))) {
             self.submit(Step::Fulfil(ours.version), &json!({}));
         }
     }
@@ -134,14 +199,10 @@ impl Plan<'_> {
 
 /// An order of virtual products has no shipment, and so no date.
 fn was_shipped_by(ours: &OurOrder, moment: Timestamp) -> bool {
-    ours.fulfilment == Fulfilment::Shipped && ours.shipped_at.is_none_or(|at| at <= moment)
+    ours.ledger.fulfilment == Fulfilment::Shipped && ours.shipped_at.is_none_or(|at| at <= moment)
 }
 
 /// Why an operator has to decide whether a fully refunded order is cancelled.
-fn obstacle_to_cancelling(ours: &OurOrder) -> Option<IssueCode> {
-    if ours.content.items.iter().any(|line| line.kind == LineKind::GiftCard) {
-        Some(IssueCode::RefundedExceptGiftCard)
-    } else {
-        (ours.fulfilment != Fulfilment::Open).then_some(IssueCode::RefundedButShipped)
-    }
+fn obstacle_to_cancelling(ours: &OurOrder) -> IssueCode {
+    if ours.ledger.has_gift_card() { IssueCode::RefundedExceptGiftCard } else { IssueCode::RefundedButShipped }
 }

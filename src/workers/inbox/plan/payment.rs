@@ -1,6 +1,7 @@
 //! The payment of an order. A shop order is paid once, as a whole.
 
 use connector::shop::{ShopPayment, ShopRefund, Stage};
+use model::ledger::OrderState;
 use rust_decimal::Decimal;
 use serde_json::json;
 
@@ -10,7 +11,6 @@ use crate::db;
 use crate::issues::{Issue, IssueCode, State};
 use crate::money::{Currency, exact};
 use crate::problem::Code;
-use crate::store::order::Status;
 
 /// The issues that ask an operator to book the payment.
 const LEFT_TO_OPERATOR: &[IssueCode] = &[IssueCode::PaymentNotSent, IssueCode::PaymentMismatch];
@@ -20,7 +20,7 @@ const WAITING: &[IssueCode] = &[IssueCode::PaymentAwaitingOrder, IssueCode::Paym
 
 impl Plan<'_> {
     pub(super) fn pay(&mut self, ours: &OurOrder, refunds: &Refunds) {
-        if !ours.paid.is_zero() {
+        if !ours.ledger.paid.is_zero() {
             return;
         }
         if self.is_payment_left_to_operator(ours) {
@@ -33,21 +33,29 @@ impl Plan<'_> {
         };
         let first_seen = self.first_seen_amount();
         let is_uncertain = first_seen.is_none() && payment.deferred && refunds.awaits_shop;
-        let (amount, currency) = first_seen.unwrap_or((gross - self.refunded_before(payment), currency));
+        let (amount, currency) = first_seen.unwrap_or((gross - self.refunded_before(ours, payment), currency));
         let issue = |code| Issue::new(code).amount(amount, currency);
-        match ours.status {
+        match ours.ledger.state {
             _ if amount <= Decimal::ZERO && !is_uncertain => {}
-            Status::Cancelled if ours.erased || !self.is_payment_news() => {}
-            Status::Cancelled => {
+            OrderState::Cancelled(_) if ours.erased || !self.is_payment_news() => {}
+            OrderState::Cancelled(_) => {
                 let issue =
                     if is_uncertain { Issue::new(IssueCode::PaymentNotSent) } else { issue(IssueCode::PaymentNotSent) };
                 self.raise(issue.detail("The order is cancelled here, and the customer may want the money back."));
             }
-            Status::Rejected if !ours.awaits_decision => {}
+            OrderState::Abandoned => {}
             _ if is_uncertain => self.raise(Issue::new(IssueCode::PaymentAwaitingRefund)),
-            Status::Rejected => self.raise(issue(IssueCode::PaymentAwaitingOrder)),
-            // The ERP may still reject a cancellation, so `Cancelling` takes the payment, too.
-            Status::Accepted | Status::Confirmed | Status::Cancelling => {
+            OrderState::Rejected => self.raise(issue(IssueCode::PaymentAwaitingOrder)),
+            OrderState::Accepted
+            | OrderState::Confirmed
+            | OrderState::Cancelling(_)
+            | OrderState::CancelDeclined(_) => {
+                // The ledger takes a refund that follows the payment for money that was returned.
+                for refund in &refunds.ready {
+                    if self.is_before(ours, refund, payment) {
+                        self.send_refund(ours, refund);
+                    }
+                }
                 let body = json!({
                     "orderId": ours.order_id,
                     "amount": amount.to_string(),
@@ -69,9 +77,9 @@ impl Plan<'_> {
     /// that is still open when the shop's change makes the order fit.
     fn is_payment_left_to_operator(&self, ours: &OurOrder) -> bool {
         let fits = |(amount, currency): (Decimal, Currency)| {
-            matches!(ours.status, Status::Accepted | Status::Confirmed)
-                && ours.content.currency == currency.code()
-                && ours.content.gross().is_some_and(|gross| amount <= gross)
+            (ours.ledger.state.is_in_erp() || ours.ledger.state == OrderState::Accepted)
+                && ours.ledger.order.currency == currency.code()
+                && ours.ledger.balance().payable().is_some_and(|unpaid| amount <= unpaid)
         };
         let is_final = |(issue, state): &(Issue, State)| *state == State::Closed || !amount_of(issue).is_some_and(fits);
         self.has(IssueCode::PaymentNotSent) || self.all(IssueCode::PaymentMismatch).any(is_final)
@@ -84,13 +92,21 @@ impl Plan<'_> {
         waiting.map(|(issue, _)| issue).find_map(amount_of)
     }
 
-    /// What was refunded before the payment is not part of it. Without a date, the method decides.
-    fn refunded_before(&self, payment: &ShopPayment) -> Decimal {
-        let is_before = |refund: &&ShopRefund| {
-            let refunded_at = self.fetched_refund(&refund.id).and_then(|fetched| fetched.refunded_at);
-            refunded_at.filter(|at| *at != payment.paid_at).map_or(payment.deferred, |at| at < payment.paid_at)
-        };
-        self.facts.current.refunds.iter().flatten().filter(is_before).map(|refund| refund.amount).sum()
+    /// What was refunded before the payment is not part of it.
+    fn refunded_before(&self, ours: &OurOrder, payment: &ShopPayment) -> Decimal {
+        let listed = self.facts.current.refunds.iter().flatten();
+        listed.filter(|refund| self.is_before(ours, refund, payment)).map(|refund| refund.amount).sum()
+    }
+
+    /// Without dates, a refund came first if we saw it first, or if the method is paid late.
+    fn is_before(&self, ours: &OurOrder, refund: &ShopRefund, payment: &ShopPayment) -> bool {
+        let mut stored = ours.ledger.refunds.iter().map(|entry| &entry.refund);
+        let stored = stored.find(|stored| stored.external_refund_id.as_ref() == Some(&refund.id));
+        let fetched_at = self.fetched_refund(&refund.id).and_then(|fetched| fetched.refunded_at);
+        let refunded_at = fetched_at.or(stored.and_then(|stored| stored.refunded_at));
+        refunded_at
+            .filter(|at| *at != payment.paid_at)
+            .map_or(payment.deferred || stored.is_some(), |at| at < payment.paid_at)
     }
 
     fn is_payment_news(&self) -> bool {

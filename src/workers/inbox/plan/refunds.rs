@@ -15,7 +15,7 @@ const MAX_REFUNDS: usize = 20;
 #[derive(Debug, Default)]
 pub(super) struct Refunds {
     /// Those that can be sent now, oldest first.
-    ready: Vec<ShopRefund>,
+    pub(super) ready: Vec<ShopRefund>,
     /// Whether one of them waits for its details.
     pub(super) awaits_shop: bool,
     /// Whether any refund of the order was sent, or is going to be.
@@ -27,6 +27,10 @@ impl<'a> Plan<'a> {
     pub(super) fn classify_refunds(&mut self, ours: &OurOrder) -> Refunds {
         let Facts { current, shop, .. } = self.facts;
         let mut refunds = Refunds { any_is_ours: !ours.refunds.is_empty(), ..Refunds::default() };
+        // The withdrawal of a refund raises this issue if the ERP cannot follow it.
+        self.keep_where(|issue, _| {
+            issue.code == IssueCode::RefundDeleted && issue.params.value.as_ref().is_some_and(|id| !is_sent(ours, id))
+        });
         if current.refund_ids.len() > MAX_REFUNDS || (current.refunds.is_none() && !shop.has_api) {
             let subject = self.subject(&current.refund_ids.join(","));
             self.raise(
@@ -121,7 +125,7 @@ impl<'a> Plan<'a> {
     /// A deleted order may not list its refunds. Those that were waiting go on all the same.
     fn find_hidden_refunds(&mut self, ours: &OurOrder, refunds: &mut Refunds) {
         let Facts { current, shop, issues, .. } = self.facts;
-        if self.are_refunds_hidden() && Some(ours.refunded) < ours.content.gross() {
+        if self.are_refunds_hidden() && !ours.ledger.balance().is_refunded_in_full() {
             self.raise(Issue::new(IssueCode::RefundsHidden).subject(&self.subject("hidden")));
         }
         let known = current.refund_ids.iter().chain(ours.refunds.iter().map(|(id, _)| id));
@@ -146,8 +150,7 @@ impl<'a> Plan<'a> {
     fn check_deleted_refunds(&mut self, ours: &OurOrder) {
         let Facts { current, shop, .. } = self.facts;
         for (id, _) in ours.refunds.iter().filter(|(id, by_inbox)| *by_inbox && !current.refund_ids.contains(id)) {
-            let deleted =
-                Issue::new(IssueCode::RefundDeleted).subject(&self.subject(&format!("{id}/deleted"))).value(id);
+            let deleted = Issue::refund_deleted(&shop.channel, &self.facts.event.external_order_id, id);
             if !shop.has_api || self.is_left_to_operator(&deleted.subject) {
                 self.raise(deleted);
                 continue;
@@ -155,13 +158,13 @@ impl<'a> Plan<'a> {
             // An order can arrive without a part of it, so the shop has to confirm.
             match self.fetch_refunds() {
                 Ok(fetched) if fetched.iter().any(|refund| refund.id == *id) => {}
-                Ok(_) if self.facts.erp.withdraws_refunds => {
+                Ok(_) => {
                     let body = json!({ "externalRefundId": id });
                     if let Some(rejection) = self.submit(Step::WithdrawRefund(id.clone()), &body) {
                         self.raise(deleted.detail(&rejection.detail));
                     }
                 }
-                Ok(_) => self.raise(deleted),
+
                 Err(error) => {
                     self.raise(Issue::new(IssueCode::RefundMissing).subject(&self.subject("missing")).detail(error));
                 }
@@ -170,27 +173,37 @@ impl<'a> Plan<'a> {
     }
 
     /// Sends the refunds that are ready.
-    pub(super) fn refund(&mut self, ours: &OurOrder, refunds: Refunds) {
+    pub(super) fn refund(&mut self, ours: &OurOrder, refunds: &Refunds) {
         // A refund does not overtake its payment. It follows with the same recheck.
         let payment_waits =
             |action: &Action| matches!(action, Action::Raise(issue) if issue.code == IssueCode::PaymentAwaitingOrder);
         if self.actions.iter().any(payment_waits) {
             return;
         }
-        for refund in refunds.ready {
-            let reason = if self.find(IssueCode::RefundsUnreadable, State::Closed).is_some() {
-                Some("An operator has booked refunds of this order by hand.".to_owned())
-            } else if self.is_too_old(ours, refund.refunded_at) {
-                Some(self.too_old_reason(ours))
-            } else {
-                let body = self.refund_body(ours, &refund);
-                self.submit(Step::Refund(refund.id.clone()), &body).map(|rejection| rejection.detail)
-            };
-            if let Some(reason) = reason {
-                self.raise(
-                    self.refund_issue(IssueCode::RefundNotSent, &refund.id, Some(refund.amount)).detail(&reason),
-                );
-            }
+        for refund in &refunds.ready {
+            self.send_refund(ours, refund);
+        }
+    }
+
+    /// The sum of the shop's refunds that the ledger does not have yet.
+    pub(super) fn unrecorded_refunds(&self, ours: &OurOrder) -> Decimal {
+        let listed = self.facts.current.refunds.iter().flatten();
+        let unsent: Decimal = listed.filter(|refund| !is_sent(ours, &refund.id)).map(|refund| refund.amount).sum();
+        let by_hand = ours.ledger.refunds.iter().filter(|entry| entry.id.is_none());
+        (unsent - by_hand.map(|entry| entry.refund.amount).sum::<Decimal>()).max(Decimal::ZERO)
+    }
+
+    pub(super) fn send_refund(&mut self, ours: &OurOrder, refund: &ShopRefund) {
+        let reason = if self.find(IssueCode::RefundsUnreadable, State::Closed).is_some() {
+            Some("An operator has booked refunds of this order by hand.".to_owned())
+        } else if self.is_too_old(ours, refund.refunded_at) {
+            Some(self.too_old_reason(ours))
+        } else {
+            let body = self.refund_body(ours, refund);
+            self.submit(Step::Refund(refund.id.clone()), &body).map(|rejection| rejection.detail)
+        };
+        if let Some(reason) = reason {
+            self.raise(self.refund_issue(IssueCode::RefundNotSent, &refund.id, Some(refund.amount)).detail(&reason));
         }
     }
 

@@ -1,12 +1,13 @@
 //! An order that is cancelled here and active in the shop.
 
 use connector::shop::Stage;
+use model::ledger::OrderState;
 use serde_json::json;
 
 use super::import::is_called_off;
 use super::{EventKind, Facts, OurOrder, Plan, Step};
 use crate::issues::{Issue, IssueCode, State};
-use crate::store::order::{CancelledBy, Status};
+use crate::store::order::CancelledBy;
 
 const REOPEN_ISSUES: &[IssueCode] = &[IssueCode::OrderReopened, IssueCode::ReopenWaiting];
 
@@ -26,7 +27,7 @@ impl Plan<'_> {
             return self.keep(REOPEN_ISSUES);
         }
         let was = previous.as_ref().map(|previous| previous.stage);
-        let is_certain = ours.cancelled_by == Some(CancelledBy::Shop)
+        let is_certain = ours.ledger.state.cancelled_by() == Some(CancelledBy::Shop)
             || self.has(IssueCode::ReopenWaiting)
             || was.is_some_and(|stage| !matches!(stage, Stage::Purchased | Stage::Unknown));
         if is_certain {
@@ -43,21 +44,20 @@ impl Plan<'_> {
         let erp = self.facts.erp;
         let waiting = |detail| Issue::new(IssueCode::ReopenWaiting).detail(detail);
         let impossible = |detail: &str| Issue::new(IssueCode::OrderReopened).detail(detail);
-        let issue = match ours.status {
-            Status::Rejected => impossible("An operator has abandoned it."),
-            Status::Cancelling if !erp.reopens => impossible("This kind of ERP cannot reopen an order."),
+        let issue = match ours.ledger.state {
+            OrderState::Abandoned => impossible("An operator has abandoned it."),
+            OrderState::Cancelling(_) if !erp.reopens => impossible("This kind of ERP cannot reopen an order."),
             _ if self.may_precede_cancellation() => {
                 self.refetch();
                 waiting("Its cancellation has the same date and may be newer. Save the order in the shop again.")
                     .subject(SAME_SECOND)
             }
-            Status::Cancelling => waiting("That follows when the ERP has responded to the cancellation."),
-            _ if ours.refunded.is_zero() && self.facts.current.refund_ids.is_empty() => {
+            OrderState::Cancelling(_) => waiting("That follows when the ERP has responded to the cancellation."),
+            _ if !self.expected_balance(ours).is_refunded_in_full() => {
                 let Some(rejection) = self.submit(Step::Reopen(ours.reopened_version), &json!({})) else { return };
                 impossible(&rejection.detail)
             }
-            _ if erp.withdraws_refunds => waiting("It has refunds. Delete them in the shop, or cancel it there again."),
-            _ => impossible("It has refunds."),
+            _ => waiting("It is refunded in full. Delete a refund in the shop, or cancel it there again."),
         };
         self.raise(issue);
     }

@@ -29,6 +29,7 @@ impl Transport for ToErp {
             counted_attempts: leased.counted_attempts,
             restored_at: leased.restored_at,
             settled_at,
+            ledger: leased.ledger.clone(),
             ..message
         })
     }

@@ -1,0 +1,11 @@
+-- on_hold: the shop has put the order on hold after its payment.
+-- was_paid_in_full: payments have covered the order at some time.
+-- returned: what the ERP has received back, as JSON.
+-- split: what a refund credits and repays, as JSON. For older refunds it is derived from the sums.
+
+DO $$ BEGIN
+    ALTER TABLE orders ADD COLUMN on_hold BOOLEAN NOT NULL DEFAULT FALSE;
+    ALTER TABLE orders ADD COLUMN was_paid_in_full BOOLEAN NOT NULL DEFAULT FALSE;
+    ALTER TABLE orders ADD COLUMN returned TEXT;
+    ALTER TABLE refunds ADD COLUMN split TEXT;
+END $$;

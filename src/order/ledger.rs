@@ -1,0 +1,109 @@
+//! Loads an order's [`Ledger`] from its rows, and from what operators have booked by hand.
+
+use model::ledger::{Fulfilment, Ledger, RefundEntry};
+
+use crate::db::{Db, DbError};
+use crate::id::{OrderId, TenantId};
+use crate::issues::{self, Issue, IssueCode, State};
+use crate::money::exact;
+use crate::store::order::{self, FIRST_VERSION, OrderRow};
+use crate::store::refund::{self, Refund};
+use crate::store::shipment;
+use crate::store::shop::OrderKey;
+
+/// Loads the ledger. This takes several queries, so the caller should hold the order's lock or a
+/// snapshot.
+pub fn load(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger, DbError> {
+    let (paid, refunded) = row.paid_and_refunded()?;
+    let mut ledger = Ledger {
+        state: row.state(),
+        paid,
+        returns: row.returned.as_deref().map(order::read).transpose()?,
+        fulfilment: row.fulfilment,
+        awaits_payment: row.held,
+        on_hold: row.on_hold,
+        was_paid_in_full: row.was_paid_in_full,
+        ..Ledger::new(order::whole(db, tenant_id, row)?)
+    };
+    if row.fulfilment != Fulfilment::Open {
+        ledger.shipments = shipment::read(&shipment::of_orders(db, tenant_id, &[&row.order_id])?)?;
+    }
+    let closed = closed_issues(db, tenant_id, row)?;
+    if !refunded.is_zero() {
+        load_refunds(db, tenant_id, row, &closed, &mut ledger)?;
+    }
+    count_booked_by_hand(&mut ledger, &closed);
+    Ok(ledger)
+}
+
+/// Loads a consistent ledger without a lock. `None` if nothing has happened to the order yet.
+pub fn load_if_changed(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<Ledger>, DbError> {
+    let mut loaded = None;
+    while let Some(row) = order::find(db, tenant_id, order_id)?.filter(|row| row.version > FIRST_VERSION) {
+        match loaded {
+            Some((version, ledger)) if version == row.version => return Ok(Some(ledger)),
+            _ => loaded = Some((row.version, load(db, tenant_id, &row)?)),
+        }
+    }
+    Ok(None)
+}
+
+fn closed_issues(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Vec<Issue>, DbError> {
+    let Some(key) = OrderKey::of(tenant_id, row) else { return Ok(Vec::new()) };
+    let all = issues::of_order(db, &key)?.into_iter();
+    Ok(all.filter(|(_, state)| *state == State::Closed).map(|(issue, _)| issue).collect())
+}
+
+fn load_refunds(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+    closed: &[Issue],
+    ledger: &mut Ledger,
+) -> Result<(), DbError> {
+    let is_deleted_by_hand = |refund_id: &str| {
+        let deleted =
+            Issue::refund_deleted(&row.channel, row.external_order_id.as_deref().unwrap_or_default(), refund_id);
+        closed.iter().any(|issue| issue.is(&deleted))
+    };
+    let mut without_split = Vec::new();
+    for stored in refund::of_order(db, tenant_id, &row.order_id)? {
+        if stored.external_refund_id.as_deref().is_some_and(is_deleted_by_hand) {
+            continue;
+        }
+        let id = Some(stored.refund_id);
+        let refund = order::read(&stored.document)?;
+        match &stored.split {
+            Some(split) => ledger.refunds.push(RefundEntry { id, refund, split: order::read(split)? }),
+            None => without_split.push((id, refund)),
+        }
+    }
+    ledger.adopt_refunds(without_split);
+    Ok(())
+}
+
+/// By closing these issues, an operator has said that their money is booked in the ERP.
+pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
+    let mut refunds = Vec::new();
+    for Issue { code, params, .. } in closed {
+        let is_same_currency = params.currency.as_ref() == Some(&ledger.order.currency);
+        let Some(amount) = params.amount.as_deref().and_then(exact).filter(|_| is_same_currency) else { continue };
+        match code {
+            IssueCode::PaymentMismatch | IssueCode::PaymentNotSent => ledger.adopt_payment(amount),
+            IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent => {
+                let refund = Refund {
+                    order_id: String::new(),
+                    amount,
+                    currency: ledger.order.currency.clone(),
+                    external_refund_id: None,
+                    reason: None,
+                    items: Vec::new(),
+                    refunded_at: None,
+                };
+                refunds.push((None, refund));
+            }
+            _ => {}
+        }
+    }
+    ledger.adopt_refunds(refunds);
+}
