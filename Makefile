@@ -5,7 +5,7 @@
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth bench-stock dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk simulate bench bench-growth bench-stock dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -29,6 +29,9 @@ test: ## run all tests and a short chaos run (installs PostgreSQL, PgBouncer, ng
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
+
+simulate: ## simulate orders between a shop and an ERP (options: SEQUENCES=1000000, SEED=0)
+	SEQUENCES=$(or $(SEQUENCES),1000000) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture
 
 bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10)
 	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))

@@ -1,0 +1,333 @@
+//! The service with its tables in memory. The planners, the ledger and the decisions are its own;
+//! this file only stands in for storage, idempotency keys and the relay.
+
+use std::time::Duration;
+
+use connector::erp::mapping::Mappings;
+use connector::erp::{Capabilities, MessageType};
+use connector::shop::{Snapshot, Stage};
+use model::body::Body;
+use model::ledger::{CancelledBy, Event, Ledger, OrderState, Rejection, StateEvent};
+use model::time::Timestamp;
+use order_service::id::OrderId;
+use order_service::issues::{Issue, IssueCode, IssueList, State};
+use order_service::order::decision::{self, Decision};
+use order_service::workers::erp_sync::plan as erp_plan;
+use order_service::workers::inbox::plan::{self, Action, EventFacts, EventKind, Facts, OurOrder, ShopFacts, Step};
+use rust_decimal::Decimal;
+
+use crate::erp::{Rejected, Sale};
+use crate::shop::Shop;
+
+pub fn read<T: Body>(text: &str) -> T {
+    T::read(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
+}
+
+/// A fault of version 0.2, planted to show that the simulation finds it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    /// Every refund gets a credit note, also after the sale was reduced.
+    CreditsRepayments,
+    /// The shop's status `refunded` cancels the sale, and counts as settled.
+    CancelsWhenMarkedRefunded,
+    /// A shop that cancels is assumed to have returned the money.
+    KeepsMoneyOfCancelledOrder,
+}
+
+pub struct Service {
+    pub ledger: Ledger,
+    pub issues: IssueList,
+    /// The last snapshot that was applied.
+    pub snapshot: Snapshot,
+    /// The messages to the ERP, each with the ledger from which it was written.
+    pub outbox: Vec<Decision>,
+    /// Whether the shop has yet to be told of a cancellation.
+    pub announces_cancellation: bool,
+    pub version: i64,
+    pub now: Timestamp,
+    pub erp: Capabilities,
+    is_exported: bool,
+    reopened_version: Option<i64>,
+    shipped_at: Option<Timestamp>,
+    used_keys: Vec<Step>,
+    bug: Option<Bug>,
+}
+
+impl Service {
+    pub fn new(shop: &Shop, erp: Capabilities, bug: Option<Bug>) -> Service {
+        let snapshot = shop.snapshot();
+        let mut service = Service {
+            ledger: Ledger::new(snapshot.order.clone().unwrap()),
+            issues: IssueList::default(),
+            snapshot,
+            outbox: Vec::new(),
+            announces_cancellation: false,
+            version: 1,
+            now: Timestamp::default(),
+            erp,
+            is_exported: false,
+            reopened_version: None,
+            shipped_at: None,
+            used_keys: Vec::new(),
+            bug,
+        };
+        service.enqueue(MessageType::OrderCreated, service.ledger.clone());
+        service.recheck(shop);
+        service
+    }
+
+    fn enqueue(&mut self, message: MessageType, ledger: Ledger) {
+        self.outbox.push(Decision { ledger, message: Some(message), releases_hold: false, by_hand: None });
+    }
+
+    /// Executes a command.
+    pub fn apply(&mut self, event: &Event) -> Result<(), Rejection> {
+        let mut decision = decision::decide(&self.ledger, event, self.erp)?;
+        self.version += 1;
+        if decision.ledger.state.is_cancelled() != self.ledger.state.is_cancelled() {
+            self.announces_cancellation =
+                decision.ledger.state.cancelled_by().is_some_and(|by| by != CancelledBy::Shop);
+        }
+        self.ledger = decision.ledger.clone();
+        if let Some(issue) = decision.by_hand.take() {
+            decision::ask_operator(&mut self.issues, issue.subject(&self.version.to_string()));
+        }
+        match decision.message {
+            _ if self.ledger.state.is_cancelled() && !self.is_exported => self.outbox.clear(),
+            Some(MessageType::OrderCreated) => self.export(),
+            Some(_) => self.outbox.push(decision),
+            None => {}
+        }
+        self.review();
+        Ok(())
+    }
+
+    /// Queues the order in place of its unsent messages, with its refunds behind it.
+    fn export(&mut self) {
+        self.outbox.clear();
+        self.enqueue(MessageType::OrderCreated, self.ledger.clone());
+        for entry in self.ledger.refunds.clone() {
+            self.enqueue(MessageType::RefundCreated, Ledger { refunds: vec![entry], ..self.ledger.clone() });
+        }
+    }
+
+    pub fn review(&mut self) {
+        decision::review(&mut self.issues, &self.ledger, self.erp);
+        let is_silent = match self.bug {
+            Some(Bug::KeepsMoneyOfCancelledOrder) => self.snapshot.stage == Stage::Cancelled,
+            Some(Bug::CancelsWhenMarkedRefunded) => self.snapshot.stage == Stage::Refunded,
+            _ => false,
+        };
+        if is_silent && self.ledger.state.is_cancelled() {
+            self.issues.set(IssueCode::PaidNotRefunded, None);
+        }
+    }
+
+    pub fn cancel(&mut self, by: CancelledBy) -> Result<(), Rejection> {
+        let event = if self.is_exported { StateEvent::CancelRequested(by) } else { StateEvent::Withdrawn(by) };
+        self.apply(&Event::State(event))
+    }
+
+    /// Processes a webhook. After one that is out of date, the order is fetched.
+    pub fn receive(&mut self, snapshot: Snapshot, shop: &Shop) {
+        if snapshot.modified_at < self.snapshot.modified_at {
+            self.process(self.snapshot.clone(), EventKind::Stale(Box::new(snapshot)), shop);
+        } else {
+            self.process(snapshot, EventKind::Updated, shop);
+        }
+    }
+
+    pub fn recheck(&mut self, shop: &Shop) {
+        self.process(self.snapshot.clone(), EventKind::Recheck, shop);
+    }
+
+    fn process(&mut self, current: Snapshot, kind: EventKind, shop: &Shop) {
+        let key_retention = Duration::from_hours(1_000);
+        let mut facts = Facts {
+            shop: ShopFacts { has_api: true, key_retention, ..ShopFacts::default() },
+            erp: self.erp,
+            event: EventFacts { id: self.version.to_string(), external_order_id: "1".to_owned(), kind },
+            previous: Some(std::mem::replace(&mut self.snapshot, current.clone())),
+            current,
+            received_at: self.now,
+            now: self.now,
+            ..Facts::default()
+        };
+        let raised = loop {
+            facts.ours = Some(self.our_order());
+            facts.issues.clone_from(&self.issues.0);
+            let actions = plan::plan(&facts);
+            match actions.iter().find(|action| !matches!(action, Action::Raise(_))) {
+                Some(Action::Submit(step, body)) => {
+                    let rejection = self.submit(step, body).err();
+                    let rejection = rejection.map(|why| plan::Rejection { code: None, detail: format!("{why:?}") });
+                    facts.results.commands.push((step.clone(), rejection));
+                    assert!(facts.results.commands.len() < 100, "the plan does not end");
+                }
+                Some(Action::FetchRefunds) => facts.results.refunds = Some(Ok(shop.fetch_refunds())),
+                Some(Action::Refetch) => facts.results.refetch = Some(Ok(())),
+                Some(other) => panic!("an imported order needs no {other:?}"),
+                None => break actions,
+            }
+        };
+        self.store_issues(raised);
+        if self.bug == Some(Bug::CancelsWhenMarkedRefunded) && self.snapshot.stage == Stage::Refunded {
+            let _ = self.submit(&Step::Cancel(self.reopened_version), "");
+        }
+        if facts.results.refetch.is_some() {
+            self.process(shop.snapshot(), EventKind::Fetched, shop);
+        }
+    }
+
+    fn store_issues(&mut self, raised: Vec<Action>) {
+        let is_raised =
+            |issue: &Issue| raised.iter().any(|action| matches!(action, Action::Raise(other) if other.is(issue)));
+        self.issues.0.retain(|(issue, state)| {
+            !issue.code.is_of_inbox() || is_raised(issue) || (*state == State::Closed && issue.code.is_permanent())
+        });
+        for action in raised {
+            if let Action::Raise(issue) = action {
+                self.issues.raise(issue);
+            }
+        }
+    }
+
+    fn our_order(&self) -> OurOrder {
+        let of_shop = self.ledger.refunds.iter().filter_map(|entry| entry.refund.external_refund_id.clone());
+        OurOrder {
+            order_id: OrderId::from("1"),
+            identity: None,
+            ledger: self.ledger.clone(),
+            erased: false,
+            version: self.version,
+            erp_reference: None,
+            reopened_version: self.reopened_version,
+            refunds: of_shop.map(|id| (id, true)).collect(),
+            created_at: Timestamp::default(),
+            shipped_at: self.shipped_at,
+            corrected_at: None,
+            has_corrected_address: false,
+        }
+    }
+
+    fn submit(&mut self, step: &Step, body: &str) -> Result<(), Rejection> {
+        if self.used_keys.contains(step) {
+            return Ok(());
+        }
+        match step {
+            Step::Create => unreachable!("the order is imported"),
+            Step::Replace(_) => self.apply(&Event::Replaced(Box::new(read(body))))?,
+            Step::Amend(_) => self.apply(&Event::Amended(Box::new(read(body))))?,
+            Step::Pay => self.apply(&Event::Paid(String::new(), read(body)))?,
+            Step::Refund(id) => self.apply(&Event::Refunded(id.clone(), read(body)))?,
+            Step::WithdrawRefund(id) => {
+                self.apply(&Event::RefundDeleted(id.clone()))?;
+                if !self.erp.withdraws_refunds {
+                    self.issues.raise(Issue::refund_deleted("", "1", id));
+                }
+            }
+            Step::Hold(_) => self.apply(&Event::Held(true))?,
+            Step::Release(_) => self.apply(&Event::Held(false))?,
+            Step::Fulfil(_) => self.apply(&Event::Fulfilled)?,
+            Step::Cancel(_) => self.cancel(CancelledBy::Shop)?,
+            Step::Reopen(_) => {
+                self.apply(&Event::State(StateEvent::Reopened { is_exported: self.is_exported }))?;
+                self.reopened_version = Some(self.version);
+            }
+        }
+        self.used_keys.push(step.clone());
+        Ok(())
+    }
+
+    /// Delivers the outbox. Refunds have a queue of their own, so other messages overtake them.
+    pub fn relay(&mut self, sale: &mut Option<Sale>) {
+        let mut outbox = std::mem::take(&mut self.outbox);
+        outbox.sort_by_key(|queued| queued.message.is_some_and(MessageType::is_refund));
+        for queued in outbox {
+            let sale = sale.get_or_insert_with(|| Sale::new(&queued.ledger.order));
+            self.deliver(&queued, sale);
+        }
+    }
+
+    fn deliver(&mut self, queued: &Decision, sale: &mut Sale) {
+        let message = queued.message.unwrap();
+        match message {
+            MessageType::OrderCreated => {
+                self.is_exported = true;
+                self.apply(&Event::State(StateEvent::Exported)).unwrap();
+                sale.is_stopped = queued.ledger.awaits_payment || (self.erp.amends && self.ledger.stop().is_some());
+                return;
+            }
+            MessageType::OrderCancelled => {
+                let outcome = sale.cancel().map_or(StateEvent::CancelDeclined, |()| StateEvent::CancelConfirmed);
+                sale.is_stopped |= self.erp.amends;
+                return self.apply(&Event::State(outcome)).unwrap();
+            }
+            MessageType::OrderReopened => {
+                sale.is_cancelled = false;
+                sale.is_stopped = queued.ledger.awaits_payment;
+            }
+            MessageType::PaymentReceived if !queued.releases_hold => return,
+            MessageType::PaymentReceived => sale.is_stopped = false,
+            MessageType::RefundCreated => sale.credit(self.as_sent(&queued.ledger).refunds.last().unwrap()),
+            _ => {}
+        }
+        if self.erp.amends {
+            sale.is_stopped = self.ledger.stop().is_some();
+            match sale.follow(&self.as_sent(&self.ledger)) {
+                Ok(()) if message == MessageType::OrderAmended => decision::on_amended(&mut self.issues),
+                Ok(()) => {}
+                Err(Rejected) => {
+                    self.issues.raise(Issue::new(IssueCode::ChangeRejected).subject(&self.version.to_string()))
+                }
+            }
+        }
+    }
+
+    fn as_sent(&self, ledger: &Ledger) -> Ledger {
+        let mut ledger = ledger.clone();
+        if self.bug == Some(Bug::CreditsRepayments) {
+            ledger.refunds.iter_mut().for_each(|entry| entry.split.repaid = Decimal::ZERO);
+        }
+        ledger
+    }
+
+    pub fn poll(&mut self, sale: &Sale) {
+        let facts = erp_plan::Facts {
+            order_id: OrderId::from("1"),
+            ledger: self.ledger.clone(),
+            mappings: Mappings::default(),
+            erased: false,
+            is_current: self.outbox.is_empty(),
+        };
+        let mut raised = Vec::new();
+        for action in erp_plan::plan(&sale.report(), &facts) {
+            let event = match action {
+                erp_plan::Action::Ship(shipment) => {
+                    self.shipped_at.get_or_insert(self.now);
+                    Event::Shipped(shipment)
+                }
+                erp_plan::Action::Return(returns) => Event::Returned(returns),
+                erp_plan::Action::Fulfil => Event::Fulfilled,
+                erp_plan::Action::Cancel => Event::State(StateEvent::CancelledInErp),
+                erp_plan::Action::Track(..) => unreachable!("parcels have no tracking numbers"),
+                erp_plan::Action::Raise(issue) => {
+                    raised.push(issue);
+                    continue;
+                }
+            };
+            self.apply(&event).unwrap();
+        }
+        self.issues.replace(if facts.is_current { IssueCode::POLLED } else { &[] }, raised);
+        self.review();
+    }
+
+    pub fn open_issues(&self) -> Vec<&Issue> {
+        self.issues.0.iter().filter(|(_, state)| *state == State::Open).map(|(issue, _)| issue).collect()
+    }
+
+    /// Whether the service would evaluate the order again after a change on our side.
+    pub fn wants_recheck(&self) -> bool {
+        !self.open_issues().is_empty() || matches!(self.ledger.state, OrderState::CancelDeclined(_))
+    }
+}
