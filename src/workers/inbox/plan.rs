@@ -321,7 +321,10 @@ impl<'a> Plan<'a> {
     /// from the facts, and the reason is returned.
     fn submit(&mut self, step: Step, body: &impl ToString) -> Option<Rejection> {
         let Some((_, rejection)) = self.facts.results.commands.iter().find(|(done, _)| *done == step) else {
-            self.actions.push(Action::Submit(step, body.to_string()));
+            let action = Action::Submit(step, body.to_string());
+            if !self.actions.contains(&action) {
+                self.actions.push(action);
+            }
             return None;
         };
         let detail =

@@ -51,8 +51,10 @@ impl Plan<'_> {
             | OrderState::Cancelling(_)
             | OrderState::CancelDeclined(_) => {
                 // The ledger takes a refund that follows the payment for money that was returned.
+                let mut unpaid = gross - amount;
                 for refund in &refunds.ready {
-                    if self.is_before(ours, refund, payment) {
+                    if refund.amount <= unpaid && self.is_before(ours, refund, payment) {
+                        unpaid -= refund.amount;
                         self.send_refund(ours, refund);
                     }
                 }
