@@ -129,6 +129,8 @@ impl Plan<'_> {
             self.raise(Issue::new(IssueCode::DeletedBeforeImport));
         } else if current.stage == Stage::Cancelled && !current.deleted && is_before_first_day == Some(false) {
             self.check_kept_payment();
+        } else if current.deleted {
+            self.keep(&[IssueCode::PaidNotRefunded]);
         }
     }
 
