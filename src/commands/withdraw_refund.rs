@@ -58,7 +58,8 @@ impl Command for WithdrawRefund {
         let update = Update::new(tx.db, tenant_id, &order, Event::RefundDeleted(row.refund_id.clone()))?;
         refund::delete(tx.db, &row)?;
         update.save(tx.db, tx.now)?;
-        let was_unsent = lifecycle::withdraw_unsent_refund(tx, &row)?;
+        let was_unsent =
+            lifecycle::withdraw_unsent_refund(tx, &row)? || lifecycle::was_never_exported(tx.db, tenant_id, &order)?;
         if tx.has_erp && !update.has_message() && !was_unsent {
             let shop_id = order.external_order_id.as_deref().unwrap_or_default();
             let issue = Issue::refund_deleted(&order.channel, shop_id, &self.external_refund_id);
