@@ -235,7 +235,7 @@ pub struct OrderRow {
     cancelled_by: Option<String>,
     /// Whether the shop has put it on hold after its payment.
     pub on_hold: bool,
-    /// Whether payments have ever covered it.
+    /// Whether payments covered it until a change raised it.
     pub was_paid_in_full: bool,
     /// Its [`Returns`](model::ledger::Returns), as JSON.
     pub returned: Option<String>,

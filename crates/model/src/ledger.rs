@@ -32,6 +32,8 @@ pub struct Ledger {
     pub state: OrderState,
     /// The sum of its payments.
     pub paid: Decimal,
+    /// What a payment booked by hand has beyond the total. It counts once an edit explains it.
+    pub paid_ahead: Decimal,
     /// Its refunds, oldest first.
     pub refunds: Vec<RefundEntry>,
     /// Its shipments, oldest first.
@@ -44,7 +46,7 @@ pub struct Ledger {
     pub awaits_payment: bool,
     /// Whether the shop has put it on hold after its payment.
     pub on_hold: bool,
-    /// Whether payments have ever covered it. Only then can it be underpaid.
+    /// Whether payments covered it until a change raised it. Only then can it be underpaid.
     pub was_paid_in_full: bool,
 }
 
@@ -121,6 +123,7 @@ impl Ledger {
             order,
             state: OrderState::Accepted,
             paid: Decimal::ZERO,
+            paid_ahead: Decimal::ZERO,
             refunds: Vec::new(),
             shipments: Vec::new(),
             returns: None,
@@ -265,8 +268,7 @@ impl Ledger {
         if matches!(event, Event::Amended(_) | Event::Refunded(..) | Event::RefundDeleted(_)) {
             next.follow_open_goods(self);
         }
-        // Orders from before version 0.3 lack the flag, so the earlier balance counts, too.
-        next.was_paid_in_full |= self.balance().is_paid() || next.balance().is_paid();
+        next.was_paid_in_full |= self.balance().is_paid() && !next.balance().is_paid();
         next.awaits_payment &= next.order.waits_for_payment() && !next.balance().is_paid();
         Ok(next)
     }
@@ -304,6 +306,9 @@ impl Ledger {
 
     fn edit(&mut self, order: &Order) {
         let previous = std::mem::replace(&mut self.order, order.clone());
+        if previous.gross() != order.gross() {
+            self.paid += std::mem::take(&mut self.paid_ahead);
+        }
         self.repay_struck_goods(&previous);
         self.repay_overpayment();
     }
@@ -335,6 +340,7 @@ impl Ledger {
         if self.paid.is_zero() {
             self.paid = self.balance().payable().map_or(amount, |unpaid| unpaid.min(amount));
         }
+        self.paid_ahead = (amount - self.paid).max(Decimal::ZERO);
     }
 
     fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), Rejection> {

@@ -1,5 +1,5 @@
 -- on_hold: the shop has put the order on hold after its payment.
--- was_paid_in_full: payments have covered the order at some time.
+-- was_paid_in_full: payments covered the order until a change raised it.
 -- returned: what the ERP has received back, as JSON.
 -- split: what a refund credits and repays, as JSON. For older refunds it is derived from the sums.
 
