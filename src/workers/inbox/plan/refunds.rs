@@ -187,7 +187,12 @@ impl<'a> Plan<'a> {
 
     /// The sum of the shop's refunds that the ledger does not have yet.
     pub(super) fn unrecorded_refunds(&self, ours: &OurOrder) -> Decimal {
-        let listed = self.facts.current.refunds.iter().flatten();
+        let current = &self.facts.current;
+        // Without their amounts, the status still says that the refunds come to the total.
+        if let (None, Stage::Refunded, Some((total, _))) = (&current.refunds, current.stage, current.total) {
+            return (total - ours.ledger.balance().refunded).max(Decimal::ZERO);
+        }
+        let listed = current.refunds.iter().flatten();
         let unsent: Decimal = listed.filter(|refund| !is_sent(ours, &refund.id)).map(|refund| refund.amount).sum();
         let by_hand = ours.ledger.refunds.iter().filter(|entry| entry.id.is_none());
         (unsent - by_hand.map(|entry| entry.refund.amount).sum::<Decimal>()).max(Decimal::ZERO)
