@@ -5,6 +5,7 @@ use model::order::diff::{self, Difference};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::db::Timestamp;
 use crate::text_enum;
 
 text_enum! {
@@ -205,6 +206,9 @@ pub struct Params {
     /// The currency of `amount`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub currency: Option<String>,
+    /// When a payment was made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub paid_at: Option<Timestamp>,
     /// What the issue is about: a status, a list of changes, the id of a refund.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
@@ -299,6 +303,13 @@ impl Issue {
         self.value(&diff::describe(changes))
     }
 
+    /// Sets [`Params::paid_at`].
+    #[must_use]
+    pub fn paid_at(mut self, paid_at: Timestamp) -> Issue {
+        self.params.paid_at = Some(paid_at);
+        self
+    }
+
     /// Sets [`Params::erp_reference`].
     #[must_use]
     pub fn erp_reference(mut self, erp_reference: Option<&str>) -> Issue {
@@ -317,7 +328,7 @@ impl Issue {
     /// Tells the operator what happened and what to do.
     #[must_use]
     pub fn text(&self) -> String {
-        let Params { amount, currency, value, detail, changes: _, erp_reference, text } = &self.params;
+        let Params { amount, currency, value, detail, paid_at: _, changes: _, erp_reference, text } = &self.params;
         if let Some(text) = text {
             return text.clone();
         }

@@ -165,7 +165,9 @@ fn about_money(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
 fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
     let stop = ledger.stop()?;
     // Goods that leave in spite of the hold do not end its issue.
-    let has_goods = ledger.fulfilment != Fulfilment::Shipped || issues.open(IssueCode::GoodsStopped).next().is_some();
+    let has_goods = ledger.fulfilment != Fulfilment::Shipped
+        || !ledger.has_nothing_open()
+        || issues.open(IssueCode::GoodsStopped).next().is_some();
     // A webhook ERP need not report shipments, so its refunded order may be long delivered.
     let sees_goods = erp.amends || erp.ships_refunded_goods;
     let why = match stop {

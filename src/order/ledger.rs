@@ -84,12 +84,13 @@ fn load_refunds(
 
 /// By closing these issues, an operator has said that their money is booked in the ERP.
 pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
+    let paid = ledger.paid;
     let mut refunds = Vec::new();
     for Issue { code, params, .. } in closed {
         let is_same_currency = params.currency.as_ref() == Some(&ledger.order.currency);
         let Some(amount) = params.amount.as_deref().and_then(exact).filter(|_| is_same_currency) else { continue };
         match code {
-            IssueCode::PaymentMismatch | IssueCode::PaymentNotSent => ledger.adopt_payment(amount),
+            IssueCode::PaymentMismatch | IssueCode::PaymentNotSent => ledger.adopt_payment(amount, params.paid_at),
             IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent => {
                 let refund = Refund {
                     order_id: String::new(),
@@ -106,4 +107,6 @@ pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
         }
     }
     ledger.adopt_refunds(refunds);
+    // A shop's payment covers the order as it was then.
+    ledger.was_paid_in_full |= ledger.paid != paid && !ledger.balance().is_paid();
 }

@@ -3,7 +3,6 @@
 //! it `cancelled`, or `confirmed` again, and an abandoned reopening `cancelled` again. Mails and
 //! shop notifications change no order.
 
-use diesel::prelude::*;
 use model::ledger::{Event, StateEvent};
 
 use super::lifecycle;

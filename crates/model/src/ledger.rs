@@ -9,6 +9,7 @@ use crate::order::{LineKind, Order, OrderLine};
 use crate::payment::Payment;
 use crate::refund::Refund;
 use crate::shipment::{Shipment, ShippedLine};
+use crate::time::Timestamp;
 use crate::token_enum;
 
 mod balance;
@@ -157,6 +158,7 @@ impl Ledger {
         Goods {
             ordered: line.qty,
             credited: credits.filter(|item| is_line(&item.line_id)).map(|item| item.qty).sum(),
+            credited_returns: self.refunds.iter().map(|entry| sum(&entry.split.returns)).sum(),
             shipped: self.shipments.iter().map(|shipment| sum(&shipment.items)).sum(),
             returned: self.returns.iter().map(|returns| sum(&returns.items)).sum(),
         }
@@ -318,15 +320,7 @@ impl Ledger {
             return Err(Rejection::WrongState(self.state));
         }
         self.check_currency(&payment.currency)?;
-        // A refund that is dated after this payment did move money, although it was reported first.
-        let mut available = payment.amount;
-        for entry in &mut self.refunds {
-            if payment.paid_at.is_some() && entry.refund.refunded_at > payment.paid_at {
-                let paid_out = entry.split.waived.min(available);
-                entry.split.waived -= paid_out;
-                available -= paid_out;
-            }
-        }
+        self.pay_out_later_refunds(payment.amount, payment.paid_at);
         if let Some(unpaid) = self.balance().payable().filter(|unpaid| payment.amount > *unpaid) {
             return Err(Rejection::Overpayment(unpaid));
         }
@@ -334,11 +328,24 @@ impl Ledger {
         Ok(())
     }
 
-    /// Counts the shop's payment, which an operator has booked by hand. What exceeds the order
+    /// A refund that is dated after a payment did move money, although it was recorded first.
+    fn pay_out_later_refunds(&mut self, mut paid: Decimal, paid_at: Option<Timestamp>) {
+        for entry in self.refunds.iter_mut().filter(|entry| paid_at.is_some() && entry.refund.refunded_at > paid_at) {
+            let paid_out = entry.split.waived.min(paid);
+            entry.split.waived -= paid_out;
+            paid -= paid_out;
+        }
+    }
+
+    /// Counts the shop's payment, which an operator has booked by hand. What exceeds an active order
     /// belongs to an edit that was made by hand, too.
-    pub fn adopt_payment(&mut self, amount: Decimal) {
+    pub fn adopt_payment(&mut self, amount: Decimal, paid_at: Option<Timestamp>) {
         if self.paid.is_zero() {
+            self.pay_out_later_refunds(amount, paid_at);
             self.paid = self.balance().payable().map_or(amount, |unpaid| unpaid.min(amount));
+        }
+        if self.state.is_cancelled() {
+            self.paid = self.paid.max(amount);
         }
         self.paid_ahead = (amount - self.paid).max(Decimal::ZERO);
     }
@@ -358,6 +365,10 @@ impl Ledger {
         }
         for item in &entry.split.items {
             let Some(goods) = self.order.line(&item.line_id).map(|line| self.goods_of(line)) else { continue };
+            let returned = item.qty.min(goods.unsettled());
+            if !returned.is_zero() {
+                entry.split.returns.push(ShippedLine { line_id: item.line_id.clone(), qty: returned });
+            }
             let is_partly_shipped = goods.kept() > Decimal::ZERO && goods.open() > Decimal::ZERO;
             if is_partly_shipped && item.qty > goods.unsettled() && item.qty < goods.due() {
                 entry.split.assumed_unshipped.push(item.line_id.clone());

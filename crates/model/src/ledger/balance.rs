@@ -63,7 +63,7 @@ impl Balance {
     /// The highest further payment. `None` means no limit.
     #[must_use]
     pub fn payable(&self) -> Option<Decimal> {
-        Some((-self.as_active().owed()?).max(Decimal::ZERO))
+        Some((self.as_active().net_sale()? - self.net_paid()).max(Decimal::ZERO))
     }
 
     /// The highest further refund: the rest of the sale, and any overpayment.

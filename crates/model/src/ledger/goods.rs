@@ -14,6 +14,8 @@ pub struct Goods {
     pub ordered: Decimal,
     /// What refunds name, as far as they are credits.
     pub credited: Decimal,
+    /// The part of `credited` that had come back before its refund.
+    pub credited_returns: Decimal,
     /// What has left the warehouse, without replacements.
     pub shipped: Decimal,
     /// What has come back, and was not sent again.
@@ -39,11 +41,12 @@ impl Goods {
         (self.ordered - self.shipped).max(Decimal::ZERO)
     }
 
-    /// What is still to ship. A credited piece is a returned one if there is one, otherwise an
-    /// unshipped one, and only then one that the customer keeps.
+    /// What is still to ship. A credited piece is one that had come back, otherwise an unshipped
+    /// one, and only then one that the customer keeps. A later return does not change that.
     #[must_use]
     pub fn open(&self) -> Decimal {
-        self.missing().min(self.unshipped())
+        let taken_off = (self.credited - self.credited_returns).max(Decimal::ZERO);
+        (self.unshipped() - taken_off).max(Decimal::ZERO).min(self.missing())
     }
 
     /// What has come back, and is neither credited nor sent again.

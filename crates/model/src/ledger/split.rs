@@ -7,6 +7,7 @@ use super::{Balance, Ledger};
 use crate::body::{List, Text, UnsignedDecimal};
 use crate::order::{MAX_LINES, Order};
 use crate::refund::{Refund, RefundedLine};
+use crate::shipment::ShippedLine;
 
 crate::body! {
     /// What a refund means for the sale. An edit of the order can change that later.
@@ -17,6 +18,8 @@ crate::body! {
         waived: UnsignedDecimal<15, 6>,
         /// The refund's lines, as far as they are credited.
         items: List<RefundedLine, 0, MAX_LINES>,
+        /// Those of their quantities that had come back.
+        returns: List<ShippedLine, 0, MAX_LINES>,
         /// The `lineId`s of which an unshipped piece was taken, although the refund could have
         /// meant a shipped one.
         assumed_unshipped: List<Text<1, 64>, 0, MAX_LINES>,
@@ -42,6 +45,7 @@ impl RefundEntry {
             repaid: Decimal::ZERO,
             waived: after.waived - balance.waived,
             items: refund.items.clone(),
+            returns: Vec::new(),
             assumed_unshipped: Vec::new(),
         };
         let mut entry = RefundEntry { id, refund, split };

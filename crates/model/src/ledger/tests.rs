@@ -67,6 +67,8 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
         ("pay 100, refund 20 mug 2, edit 8 0", [0, 20, 60, 20, 6]),
         ("pay 100, edit 8 0, refund 20 book 1", [20, 0, 80, 0, 8]),
         ("pay 100, edit 5 1, refund 30, refund 5, delete 30", [0, 5, 65, 30, 5]),
+        ("pay 100, refund 10 mug 1, ship 7, return 1", [0, 10, 90, 0, 0]),
+        ("pay 100, ship 7, return 1, refund 10 mug 1", [0, 10, 90, 0, 1]),
         ("refund 10, pay 90", [0, 10, 90, 0, 8]),
         ("refund 10, pay 90, edit 5 1", [0, 10, 60, 30, 5]),
         ("refund 10 later, pay 100", [0, 10, 90, 0, 8]),

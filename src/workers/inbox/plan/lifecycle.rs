@@ -47,12 +47,13 @@ impl Plan<'_> {
         // Do not cancel a shipped order that the shop has deleted: shops delete old orders.
         let is_old_news = current.deleted && previous.is_none() && ours.ledger.fulfilment != Fulfilment::Open;
         let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
-        let is_refunded = !is_old_news && self.is_refunded_before_delivery(ours, refunds);
+        let is_refunded = !is_old_news && !is_cancelled && self.is_refunded_before_delivery(ours, refunds);
         let is_called_off = is_refunded && ours.ledger.is_called_off(self.unrecorded_refunds(ours));
         let obstacle = (is_refunded && !is_called_off).then(|| obstacle_to_cancelling(ours));
-        // Whether refunds take the whole sale back depends on the total, so its edit goes first.
-        let has_same_total = current.total.map(|(total, _)| total) == ours.ledger.order.gross();
-        if current.deleted || is_cancelled || (is_refunded && has_same_total) {
+        // An order that is ending needs no edit, unless the money to be recorded depends on it.
+        let has_new_money = is_refunded || (current.payment.is_some() && ours.ledger.paid.is_zero());
+        let needs_total = has_new_money && !self.has_same_total(ours);
+        if current.deleted || ((is_cancelled || is_refunded) && !needs_total) {
             self.keep(CHANGE_ISSUES);
         } else {
             if current.on_hold {
@@ -82,6 +83,10 @@ impl Plan<'_> {
                 self.check_refunded_goods(ours);
             }
         }
+    }
+
+    fn has_same_total(&self, ours: &OurOrder) -> bool {
+        self.facts.current.total.map(|(total, _)| total) == ours.ledger.order.gross()
     }
 
     /// The balance once the shop's refunds are all recorded.
@@ -136,7 +141,12 @@ impl Plan<'_> {
         let current = &self.facts.current;
         let refunded_at = self.last_refund_at().map_or(self.changed_at(), |at| at.min(self.facts.received_at));
         let is_return = was_shipped_by(ours, refunded_at) && !self.has(IssueCode::RefundedButShipped);
-        let is_in_full = current.stage == Stage::Refunded && self.expected_balance(ours).is_refunded_in_full();
+        // Our balance is out of date while an edit, or the deletion of a refund, cannot be applied.
+        let has_same_figures = !current.deleted
+            && self.has_same_total(ours)
+            && ours.refunds.iter().all(|(id, by_inbox)| !by_inbox || current.refund_ids.contains(id));
+        let is_in_full =
+            (current.stage == Stage::Refunded || has_same_figures) && self.expected_balance(ours).is_refunded_in_full();
         // If operators have booked all the refunds, they have dealt with the order, too.
         is_in_full && !is_return && refunds.any_is_ours && !self.are_refunds_hidden()
     }
@@ -148,8 +158,8 @@ impl Plan<'_> {
         }
         // Frozen: these texts are part of the command's fingerprint.
         let reason = match self.facts.current.stage {
-            Stage::Refunded => "It was refunded in the shop.",
-            _ => "It was cancelled in the shop.",
+            Stage::Cancelled => "It was cancelled in the shop.",
+            _ => "It was refunded in the shop.",
         };
         if let Some(rejection) = self.submit(Step::Cancel(ours.reopened_version), &json!({ "reason": reason })) {
             self.raise(Issue::new(IssueCode::CancelRejected).detail(&rejection.detail));

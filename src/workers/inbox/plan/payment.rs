@@ -34,7 +34,7 @@ impl Plan<'_> {
         let first_seen = self.first_seen_amount();
         let is_uncertain = first_seen.is_none() && payment.deferred && refunds.awaits_shop;
         let (amount, currency) = first_seen.unwrap_or((gross - self.refunded_before(ours, payment), currency));
-        let issue = |code| Issue::new(code).amount(amount, currency);
+        let issue = |code| Issue::new(code).amount(amount, currency).paid_at(payment.paid_at);
         match ours.ledger.state {
             _ if amount <= Decimal::ZERO && !is_uncertain => {}
             OrderState::Cancelled(_) if ours.erased || !self.is_payment_news() => {}
