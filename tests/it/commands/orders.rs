@@ -45,6 +45,7 @@ on_both_databases! {
         let shop = world.shop();
         let read = made(&shop, "rich", include_str!("../../payloads/rich_order.json")).await;
         let Value::Object(mut order) = read.json() else { panic!("an order is an object") };
+        order.remove("balance");
         let added: Vec<Value> = ADDED.iter().map(|name| order.remove(*name).expect("it is there")).collect();
         let stored: Value = serde_json::from_str(include_str!("../../payloads/rich_order.stored.json")).expect("JSON");
         assert_eq!(Value::Object(order), stored);

@@ -104,7 +104,7 @@ on_both_databases! {
         let body = json!({"orderId": order_id, "amount": 1, "currency": "CZK", "method": "card"});
         let currency = teller.post("/v1/payments", "p4", &body).await.expect(409);
         assert_eq!((currency.error(), currency.json()["detail"].clone()),
-            ("CurrencyMismatch".to_owned(), json!("The order is in EUR, the payment in CZK.")));
+            ("CurrencyMismatch".to_owned(), json!("The order's money is in EUR, not in CZK.")));
         assert_eq!(pay(&teller, "p5", "ord_0", "1", None).await.expect(404).error(), "OrderNotFound");
 
         let ([payments, outbox, claims], order_before) = before;

@@ -92,7 +92,7 @@ on_both_databases! {
 
         let over = refund(&teller, "r2", &order_id, "9.91", None).await.expect(409);
         assert_eq!(over.error(), "RefundTooHigh");
-        assert_eq!(over.json()["detail"], "Only 9.9 EUR of the order's total can still be refunded.");
+        assert_eq!(over.json()["detail"], "Only 9.9 EUR can still be refunded.");
         // A refund that is told twice is a duplicate, though it would be too high too.
         let twice = refund(&teller, "r3", &order_id, "30", Some("87")).await.expect(409);
         assert_eq!((twice.error().as_str(), &twice.json()["links"]["refund"]), ("DuplicateRefund", &first["links"]["self"]));
@@ -115,7 +115,7 @@ on_both_databases! {
         let made = world.shop().post("/v1/orders", "o1", &body).await.expect(201).json();
         let order_id = made["orderId"].as_str().expect("an id");
         let rejected = refund(&teller, "r1", order_id, "0.01", None).await.expect(409);
-        assert_eq!(rejected.json()["detail"], "Only 0 EUR of the paid amount can still be refunded.");
+        assert_eq!(rejected.json()["detail"], "Only 0 EUR can still be refunded.");
         pay(&teller, "p1", order_id, "12.30", None).await.expect(201);
         refund(&teller, "r2", order_id, "12.30", None).await.expect(201);
         assert_eq!(refund(&teller, "r3", order_id, "0.01", None).await.expect(409).error(), "RefundTooHigh");

@@ -9,11 +9,12 @@ use connector::erp::changes::{Parcel, SoldLine};
 use connector::erp::{Capabilities, ChangedSale};
 use connector::shop::{ShopPayment, ShopRefund, Snapshot, Stage};
 use model::body::Body;
+use model::ledger::{CancelledBy, Fulfilment, Ledger, OrderState};
 use model::money::Currency;
 use model::order::Order;
+use model::refund::Refund;
 use order_service::db::Timestamp;
-use order_service::store::order::{CancelledBy, Fulfilment, Status};
-use order_service::store::shipment::Ledger;
+use order_service::store::order::Status;
 use order_service::workers::erp_sync::plan as erp;
 use order_service::workers::inbox::plan::{self as inbox, OurOrder, ShopFacts};
 use rust_decimal::Decimal;
@@ -72,13 +73,11 @@ const FROM_THE_SHOP: &[Row<ShopCase>] = &[
 
     (|c| c.is_active() && matches!(c.shop, Shop::Pending | Shop::Processing | Shop::Custom), ""),
     (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Accepted | Ours::Rejected), "change"),
-    (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Held | Ours::Confirmed) && c.capable, "amend"),
-    (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Held | Ours::Confirmed) && !c.capable, "!order_changed"),
+    (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Held | Ours::Confirmed), "amend"),
     (|c| c.shop == Shop::Paid && c.is_active() && c.ours != Ours::Rejected, "paid"),
     (|c| c.shop == Shop::Paid && c.ours == Ours::Rejected, "!payment_awaiting_order"),
     (|c| c.shop == Shop::RefundAdded && (c.is_active() || c.ours == Ours::CancelledElsewhere), "refund"),
-    (|c| c.shop == Shop::RefundDeleted && c.ours != Ours::Missing && c.capable, "withdraw"),
-    (|c| c.shop == Shop::RefundDeleted && c.ours != Ours::Missing && !c.capable, "!refund_deleted"),
+    (|c| c.shop == Shop::RefundDeleted && c.ours != Ours::Missing, "withdraw"),
     (|c| c.shop == Shop::Failed && c.is_active() && c.ours != Ours::Held, "!payment_failed"),
     (|c| c.shop == Shop::Failed && c.ours == Ours::Held, ""),
     (|c| c.shop == Shop::Cancelled && c.is_active(), "cancel"),
@@ -90,15 +89,16 @@ const FROM_THE_SHOP: &[Row<ShopCase>] = &[
     (|c| c.ours != Ours::Missing && !c.is_active() && !c.is_purchased(), ""),
     (|c| c.ours == Ours::CancelledElsewhere && matches!(c.shop, Shop::Processing | Shop::Edited), ""),
     (|c| c.ours == Ours::CancelledElsewhere && c.shop == Shop::Paid, "!payment_not_sent"),
-    (|c| c.is_reopened() && !c.reopening_has_obstacle(), "reopen"),
-    (|c| c.is_reopened() && c.reopening_has_obstacle() && c.capable, "!reopen_waiting"),
-    (|c| c.is_reopened() && c.reopening_has_obstacle() && !c.capable, "!order_reopened"),
+    (|c| c.is_reopened() && c.ours == Ours::CancelledByShop && c.refunds != Refunds::Full, "reopen"),
+    (|c| c.is_reopened() && c.ours == Ours::CancelledByShop && c.refunds == Refunds::Full, "!reopen_waiting"),
+    (|c| c.is_reopened() && c.ours == Ours::Cancelling && c.capable, "!reopen_waiting"),
+    (|c| c.is_reopened() && c.ours == Ours::Cancelling && !c.capable, "!order_reopened"),
 ];
 
 #[derive(Clone, Copy, Debug)]
 struct ErpCase {
     sale: Sale,
-    status: Status,
+    state: OrderState,
     /// `Part` is one of the two pieces.
     refunds: Refunds,
     /// Whether the sale was read after our last change of it.
@@ -116,8 +116,7 @@ const FROM_THE_ERP: &[Row<ErpCase>] = &[
     (|c| c.sale == Sale::RestDropped && c.is(Status::Confirmed) && c.refunds == Refunds::Part, "fulfil"),
     (|c| c.sale == Sale::AllDropped && c.is(Status::Confirmed) && c.refunds != Refunds::Full, "!short_delivery"),
     (|c| matches!(c.sale, Sale::Virtual | Sale::RestDropped | Sale::AllDropped) && c.is(Status::Confirmed) && c.refunds == Refunds::Full, ""),
-    (|c| c.sale == Sale::Returned && c.is_current && !c.is(Status::Cancelled) && c.refunds != Refunds::Full, "!goods_returned"),
-    (|c| c.sale == Sale::Returned && !c.is(Status::Cancelled) && (!c.is_current || c.refunds == Refunds::Full), ""),
+    (|c| c.sale == Sale::Returned && !c.is(Status::Cancelled), "return 1"),
     (|c| c.sale == Sale::Cancelled && c.is(Status::Confirmed), "cancel"),
     (|c| c.sale == Sale::Cancelled && c.is(Status::Cancelled), ""),
     (|c| c.sale == Sale::CancelledLate && c.is_settled() && c.refunds != Refunds::Full, "!cancelled_after_shipping"),
@@ -127,8 +126,7 @@ const FROM_THE_ERP: &[Row<ErpCase>] = &[
     (|c| c.is(Status::Cancelled) && c.sale == Sale::FirstParcel, "ship 1 !reopened_in_erp"),
     (|c| c.is(Status::Cancelled) && c.sale == Sale::LastParcel, "ship 1 last !reopened_in_erp"),
     (|c| c.is(Status::Cancelled) && c.sale == Sale::Replacement, "ship 0 last !reopened_in_erp"),
-    (|c| c.is(Status::Cancelled) && c.sale == Sale::Returned && c.refunds != Refunds::Full, "!reopened_in_erp !goods_returned"),
-    (|c| c.is(Status::Cancelled) && c.sale == Sale::Returned && c.refunds == Refunds::Full, "!reopened_in_erp"),
+    (|c| c.is(Status::Cancelled) && c.sale == Sale::Returned, "return 1 !reopened_in_erp"),
     (|c| !c.is_settled() && !matches!(c.sale, Sale::FirstParcel | Sale::LastParcel | Sale::Replacement | Sale::Returned), ""),
 ];
 
@@ -164,16 +162,26 @@ fn every_state_of_the_shop_has_exactly_one_result() {
 #[test]
 fn every_state_of_the_erp_has_exactly_one_result() {
     let mut cases = Vec::new();
-    for (sale, status) in pairs(Sale::ALL, Status::ALL) {
+    let states = [
+        OrderState::Accepted,
+        OrderState::Confirmed,
+        OrderState::Rejected,
+        OrderState::Abandoned,
+        OrderState::Cancelling(CancelledBy::Shop),
+        OrderState::CancelDeclined(CancelledBy::Shop),
+        OrderState::Cancelled(CancelledBy::Shop),
+    ];
+    for (sale, state) in pairs(Sale::ALL, &states) {
         let rest = pairs(Refunds::ALL, &[false, true]).into_iter();
-        cases.extend(rest.map(|(refunds, is_current)| ErpCase { sale, status, refunds, is_current }));
+        cases.extend(rest.map(|(refunds, is_current)| ErpCase { sale, state, refunds, is_current }));
     }
     check(FROM_THE_ERP, &cases, |case| describe(&case.changed_sale(), &case.facts()));
 }
 
 #[test]
 fn a_kit_counts_when_it_is_complete_and_does_not_finish_the_order_early() {
-    let case = ErpCase { sale: Sale::FirstParcel, status: Status::Confirmed, refunds: Refunds::None, is_current: true };
+    let case =
+        ErpCase { sale: Sale::FirstParcel, state: OrderState::Confirmed, refunds: Refunds::None, is_current: true };
     // Two kits are ordered, and the first parcel has four components.
     for (complete_kits, expected) in [(0, "ship 0"), (1, "ship 1")] {
         let mut sale = case.changed_sale();
@@ -184,7 +192,8 @@ fn a_kit_counts_when_it_is_complete_and_does_not_finish_the_order_early() {
 
 #[test]
 fn no_tracking_number_or_parcel_is_dropped_without_an_issue() {
-    let case = ErpCase { sale: Sale::FirstParcel, status: Status::Confirmed, refunds: Refunds::None, is_current: true };
+    let case =
+        ErpCase { sale: Sale::FirstParcel, state: OrderState::Confirmed, refunds: Refunds::None, is_current: true };
     let mut sale = case.changed_sale();
     sale.parcels[0].tracking_numbers = (0..40).map(|number| format!("{number:020}")).collect();
     let numbers = erp::plan(&sale, &case.facts()).into_iter().map(|action| match action {
@@ -226,6 +235,18 @@ impl Refunds {
             Refunds::Full => Some(20.into()),
         }
     }
+
+    /// Adds the shop's refund 8, which names one piece and is dated after the payment.
+    fn add_to(self, mut ledger: Ledger) -> Ledger {
+        if let Some(amount) = self.amount() {
+            let refund = read(&json!({
+                "orderId": "o", "externalRefundId": "8", "currency": "EUR", "amount": amount.to_string(),
+                "items": [{"lineId": "1", "qty": 1}],
+            }));
+            ledger.adopt_refunds(vec![(Some("ref_8".to_owned()), Refund { refunded_at: Some(at(2)), ..refund })]);
+        }
+        ledger
+    }
 }
 
 impl ShopCase {
@@ -243,10 +264,6 @@ impl ShopCase {
 
     fn is_reopened(self) -> bool {
         self.was_cancelled_in_shop() && self.is_purchased() && self.shop != Shop::RefundDeleted
-    }
-
-    fn reopening_has_obstacle(self) -> bool {
-        self.ours == Ours::Cancelling || self.refunds != Refunds::None || self.shop == Shop::RefundAdded
     }
 
     /// Whether the parts of the case do not contradict each other.
@@ -298,32 +315,31 @@ impl ShopCase {
     }
 
     fn our_order(self) -> Option<OurOrder> {
-        let (status, cancelled_by) = match self.ours {
+        let state = match self.ours {
             Ours::Missing => return None,
-            Ours::Accepted => (Status::Accepted, None),
-            Ours::Rejected => (Status::Rejected, None),
-            Ours::Held | Ours::Confirmed => (Status::Confirmed, None),
-            Ours::Cancelling => (Status::Cancelling, Some(CancelledBy::Shop)),
-            Ours::CancelledByShop => (Status::Cancelled, Some(CancelledBy::Shop)),
-            Ours::CancelledElsewhere => (Status::Cancelled, Some(CancelledBy::Operator)),
+            Ours::Accepted => OrderState::Accepted,
+            Ours::Rejected => OrderState::Rejected,
+            Ours::Held | Ours::Confirmed => OrderState::Confirmed,
+            Ours::Cancelling => OrderState::Cancelling(CancelledBy::Shop),
+            Ours::CancelledByShop => OrderState::Cancelled(CancelledBy::Shop),
+            Ours::CancelledElsewhere => OrderState::Cancelled(CancelledBy::Operator),
+        };
+        let ledger = Ledger {
+            state,
+            paid: if self.paid { 20.into() } else { Decimal::ZERO },
+            fulfilment: self.shipped,
+            awaits_payment: self.ours == Ours::Held,
+            ..Ledger::new(order(2))
         };
         Some(OurOrder {
             order_id: "ord_1".into(),
             identity: None,
-            content: order(2),
-            status,
-            awaits_decision: status == Status::Rejected,
+            ledger: self.refunds.add_to(ledger),
             erased: false,
             version: 1,
             erp_reference: None,
-            held: self.ours == Ours::Held,
-            cancelled_by,
             reopened_version: None,
-            has_refunded_unshipped: false,
-            paid: if self.paid { 20.into() } else { Decimal::ZERO },
-            refunded: self.refunds.amount().unwrap_or_default(),
             refunds: Vec::from_iter(self.refunds.amount().map(|_| ("8".to_owned(), true))),
-            fulfilment: self.shipped,
             created_at: at(1),
             shipped_at: (self.shipped != Fulfilment::Open).then(|| at(2)),
             corrected_at: None,
@@ -360,6 +376,9 @@ fn describe(sale: &ChangedSale, facts: &erp::Facts) -> String {
             let pieces: Decimal = shipment.items.iter().map(|item| item.qty).sum();
             format!("ship {pieces}{}", if shipment.last == Some(true) { " last" } else { "" })
         }
+        erp::Action::Return(returns) => {
+            format!("return {}", returns.items.iter().map(|item| item.qty).sum::<Decimal>())
+        }
         erp::Action::Raise(issue) => format!("!{}", issue.code),
         other => format!("{other:?}").to_lowercase(),
     });
@@ -368,7 +387,7 @@ fn describe(sale: &ChangedSale, facts: &erp::Facts) -> String {
 
 impl ErpCase {
     fn is(self, status: Status) -> bool {
-        self.is_current && self.status == status
+        self.is_current && Status::from(self.state) == status
     }
 
     /// Whether nothing of ours is on its way to the ERP.
@@ -396,6 +415,7 @@ impl ErpCase {
             qty: 2.into(),
             is_service: self.sale == Sale::Virtual,
             moves: ids.clone().map(|id| (id, Decimal::ONE)).collect(),
+            returned: u8::from(self.sale == Sale::Returned).into(),
             ..SoldLine::default()
         };
         ChangedSale {
@@ -411,18 +431,16 @@ impl ErpCase {
     fn facts(self) -> erp::Facts {
         let (recorded, items) = (self.parcels().1, json!([{"lineId": "1", "qty": 1}]));
         let shipment = |id| read(&json!({"orderId": "o", "externalShipmentId": format!("OUT/{id}"), "items": items}));
-        let refund = |amount: Decimal| {
-            read(&json!({"orderId": "o", "currency": "EUR", "amount": amount.to_string(), "items": items}))
+        let ledger = Ledger {
+            state: self.state,
+            shipments: (1..=recorded).map(shipment).collect(),
+            fulfilment: Fulfilment::ALL[usize::try_from(recorded).expect("0 to 2")],
+            ..Ledger::new(order(2))
         };
-        let refunds = Vec::from_iter(self.refunds.amount().map(refund));
         erp::Facts {
             order_id: "o".into(),
-            order: order(2),
             mappings: order_service::connectors::mapping::Mappings::default(),
-            status: self.status,
-            fulfilment: [Fulfilment::Open, Fulfilment::Partly, Fulfilment::Shipped]
-                [usize::try_from(recorded).expect("0 to 2")],
-            ledger: Ledger { shipments: (1..=recorded).map(shipment).collect(), refunds },
+            ledger: self.refunds.add_to(ledger),
             erased: false,
             is_current: self.is_current,
         }

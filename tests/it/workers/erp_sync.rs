@@ -87,7 +87,7 @@ on_either_database! {
         }
         assert_eq!(world.count("orders WHERE fulfilment = 'partly'"), 1);
         // A return, the rest, and a replacement.
-        let all = [first("JD1"), ("internal", "", [0.0, 2.0, 0.0]), ("customer", "JD2,JD3", [2.0, 0.0, 0.3]), ("customer", "JD4", [1.0, 0.0, 0.0])];
+        let all = [first("JD1"), ("internal", "", [0.0, 3.0, 0.0]), ("customer", "JD2,JD3", [2.0, 0.0, 0.3]), ("customer", "JD4", [1.0, 0.0, 0.0])];
         let (rest, service) = (json!([{"lineId": "a", "qty": "2"}, {"lineId": "c", "qty": "300"}]), json!([{"lineId": "d", "qty": "1"}]));
         let mut finished = sale(1, "sale", &all);
         finished["delivery_status"] = json!("full");

@@ -3,12 +3,17 @@
 
 use chrono::TimeDelta;
 use connector::shop::{ShopPayment, ShopRefundLine};
+use model::ledger::{CancelledBy, Event, Fulfilment, Ledger, OrderState};
+use model::order::Order;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::body::Body;
 use crate::issues::{IssueCode as C, refund_subject};
 use crate::money::{Currency, exact};
+
+const CANCELLING: OrderState = OrderState::Cancelling(CancelledBy::Operator);
+const CANCELLED: OrderState = OrderState::Cancelled(CancelledBy::Operator);
 
 /// Hours from the beginning of the shop's first day.
 fn at(hours: i64) -> Timestamp {
@@ -47,20 +52,12 @@ fn in_sync() -> Facts {
     let ours = OurOrder {
         order_id: "ord_1".into(),
         identity: previous.identity.clone(),
-        content: order(20),
-        status: Status::Accepted,
-        awaits_decision: false,
+        ledger: Ledger::new(order(20)),
         erased: false,
         version: 1,
         erp_reference: None,
-        held: false,
-        cancelled_by: None,
         reopened_version: None,
-        has_refunded_unshipped: false,
-        paid: Decimal::ZERO,
-        refunded: Decimal::ZERO,
         refunds: Vec::new(),
-        fulfilment: Fulfilment::Open,
         created_at: at(1),
         shipped_at: None,
         corrected_at: None,
@@ -167,12 +164,20 @@ impl Facts {
         Facts { queued: Some(Snapshot { stage, ..self.current.clone() }), ..self }
     }
 
-    fn status(self, status: Status) -> Facts {
-        self.here(|ours| (ours.status, ours.awaits_decision) = (status, status == Status::Rejected))
+    fn state(self, state: OrderState) -> Facts {
+        self.here(|ours| ours.ledger.state = state)
+    }
+
+    /// Our order has a refund for half of its goods.
+    fn credited(self) -> Facts {
+        let body =
+            json!({"orderId": "ord_1", "amount": "10", "currency": "EUR", "items": [{"lineId": "1", "qty": "0.5"}]});
+        let refund = Body::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
+        self.here(|ours| ours.ledger = ours.ledger.apply(&Event::Refunded("ref_1".to_owned(), refund)).unwrap())
     }
 
     fn shipped(self, hours: i64) -> Facts {
-        self.here(|ours| (ours.fulfilment, ours.shipped_at) = (Fulfilment::Shipped, Some(at(hours))))
+        self.here(|ours| (ours.ledger.fulfilment, ours.shipped_at) = (Fulfilment::Shipped, Some(at(hours))))
     }
 
     fn issue(mut self, issue: Issue, state: State) -> Facts {
@@ -237,6 +242,8 @@ fn import() {
         ("a purchase", new(), "create"),
         ("a draft", new().stage(Stage::Open), ""),
         ("cancelled before we knew it", new().stage(Stage::Cancelled), ""),
+        ("and its payment kept", new().paid(false).stage(Stage::Cancelled), "!paid_not_refunded"),
+        ("which a deletion does not return", new().stage(Stage::Cancelled).deleted().open(C::PaidNotRefunded), "!paid_not_refunded"),
         ("refunded before we knew it", new().fully_refunded(), ""),
         ("a return", new().fully_refunded().with(|facts| facts.current.completed = true), "create"),
         ("its cancellation is queued", new().queued(Stage::Cancelled), ""),
@@ -329,8 +336,8 @@ fn stale_snapshots_and_reused_ids() {
 #[rustfmt::skip]
 fn changes() {
     let edited = || in_sync().total(25);
-    let exported = || edited().status(Status::Confirmed);
-    let corrected = |hours| in_sync().here(|ours| (ours.content, ours.corrected_at) = (order(30), Some(at(hours))));
+    let exported = || edited().state(OrderState::Confirmed);
+    let corrected = |hours| in_sync().here(|ours| (ours.ledger.order, ours.corrected_at) = (order(30), Some(at(hours))));
     let rejected = edited().submitted(Step::Replace(1), Some(Code::OrderNotReplaceable));
     check(vec![
         ("no change", in_sync(), ""),
@@ -339,12 +346,13 @@ fn changes() {
         ("an edit of an erased order", edited().here(|ours| ours.erased = true), ""),
         ("an edit that is rejected", rejected, "!order_changed"),
         ("and is retried", edited().then().open(C::OrderChanged), "change-1"),
-        ("an edit after the export", exported(), "!order_changed"),
+        ("an edit after the export", exported(), "amend-1"),
+        ("that is rejected", exported().submitted(Step::Amend(1), Some(Code::CurrencyMismatch)), "!order_changed"),
         ("made by hand", exported().then().closed(C::OrderChanged), ""),
-        ("and edited again", exported().then().total(27).closed(C::OrderChanged), "!order_changed"),
+        ("and edited again", exported().then().total(27).closed(C::OrderChanged), "amend-1"),
         ("and reverted", exported().then().total(20).closed(C::OrderChanged), "!change_reverted"),
         ("reverted in time", exported().then().total(20).open(C::OrderChanged), ""),
-        ("an edit with a cancellation that failed", exported().then().open(C::OrderReopened), "!order_changed"),
+        ("an edit with a cancellation that failed", exported().then().open(C::OrderReopened), "amend-1"),
         ("a correction stays", corrected(2), ""),
         ("until the shop's order changes", corrected(2).total(25), "change-1"),
         ("an edit that waited undoes no correction", corrected(6).total(25), "!change_conflict"),
@@ -362,7 +370,7 @@ fn corrected_addresses() {
     };
     // The shop had Bon, which was corrected to Bonn here.
     let corrected = |facts: Facts, company, city| {
-        let facts = facts.here(|ours| (ours.content.shipping_address, ours.has_corrected_address) = (address("A", "Bonn"), true));
+        let facts = facts.here(|ours| (ours.ledger.order.shipping_address, ours.has_corrected_address) = (address("A", "Bonn"), true));
         facts.with(|facts| {
             facts.previous.as_mut().unwrap().order.as_mut().unwrap().shipping_address = address("A", "Bon");
             facts.current.order.as_mut().unwrap().shipping_address = address(company, city);
@@ -386,16 +394,16 @@ fn corrected_addresses() {
 fn cancellation_and_deletion() {
     let cancelled = || in_sync().stage(Stage::Cancelled);
     let incomplete = |facts: Facts| facts.with(|facts| facts.current.incomplete = true);
-    let gift_card = in_sync().fully_refunded().here(|ours| ours.content.items[0].kind = model::order::LineKind::GiftCard);
+    let gift_card = in_sync().fully_refunded().here(|ours| ours.ledger.order.items[0].kind = model::order::LineKind::GiftCard);
     check(vec![
         ("cancelled", cancelled(), "cancel"),
         ("paid, refunded and cancelled at once", cancelled().paid(false).refund("9", 5), "paid(20) cancel refund-9"),
         ("a cancellation that is already taken back", cancelled().queued(Stage::Purchased), ""),
-        ("the ERP is being asked", cancelled().status(Status::Cancelling), ""),
+        ("the ERP is being asked", cancelled().state(CANCELLING), ""),
         ("the ERP has said no", cancelled().submitted(Step::Cancel(None), None), "!cancel_rejected"),
         ("and an operator has dealt with it", cancelled().closed(C::CancelRejected), ""),
-        ("then a custom status", in_sync().stage(Stage::Unknown).status(Status::Cancelled).open(C::OrderReopened), "!order_reopened"),
-        ("cancelled only here", in_sync().status(Status::Cancelled), ""),
+        ("then a custom status", in_sync().stage(Stage::Unknown).state(CANCELLED).open(C::OrderReopened), "!order_reopened"),
+        ("cancelled only here", in_sync().state(CANCELLED), ""),
         ("refunded in full", in_sync().fully_refunded(), "cancel refund-9"),
         ("refunded in full, by hand", in_sync().fully_refunded().refund_issue(C::RefundNotSent, State::Closed), ""),
         ("returned after its shipment", in_sync().fully_refunded().shipped(2), "refund-9"),
@@ -404,7 +412,7 @@ fn cancellation_and_deletion() {
         ("deleted", in_sync().deleted(), "!order_deleted"),
         ("deleted after its shipment", in_sync().deleted().shipped(2), ""),
         ("shipped after its deletion", in_sync().deleted().shipped(6), "!order_deleted"),
-        ("deleted, and cancelled here", in_sync().deleted().status(Status::Cancelled).open(C::OrderDeleted), ""),
+        ("deleted, and cancelled here", in_sync().deleted().state(CANCELLED).open(C::OrderDeleted), ""),
         ("restored", in_sync().open(C::OrderDeleted), ""),
         ("cancelled, then deleted", cancelled().deleted(), "cancel"),
         ("a deletion loses no money", in_sync().paid(false).refund("9", 5).deleted(), "paid(20) !order_deleted refund-9"),
@@ -414,12 +422,12 @@ fn cancellation_and_deletion() {
     ]);
 }
 
-/// The states themselves are enumerated in `tests/it/lifecycle/table.rs`.
+/// The states themselves are enumerated in `tests/it/order/lifecycle.rs`.
 #[test]
 #[rustfmt::skip]
 fn reopening() {
-    let again = || in_sync().status(Status::Cancelled).with(|facts| facts.erp = Capabilities::ALL);
-    let reopened = || again().here(|ours| ours.cancelled_by = Some(CancelledBy::Shop));
+    let again = || in_sync().state(CANCELLED).with(|facts| facts.erp = Capabilities::ALL);
+    let reopened = || again().state(OrderState::Cancelled(CancelledBy::Shop));
     let same_second = || reopened().stage(Stage::Cancelled).then().stage(Stage::Purchased);
     let in_doubt = || reopened().then().issue(Issue::new(C::ReopenWaiting).subject("same-second"), State::Open);
     let second_life = |facts: Facts| facts.here(|ours| ours.reopened_version = Some(4));
@@ -431,6 +439,7 @@ fn reopening() {
         ("the second cancellation", second_life(in_sync().stage(Stage::Cancelled)), "cancel-4"),
         ("its next cancellation is queued", reopened().queued(Stage::Cancelled), ""),
         ("rejected", reopened().submitted(Step::Reopen(None), Some(Code::OrderClosed)), "!order_reopened"),
+        ("refunded in part", reopened().credited(), "reopen"),
         ("left to an operator", reopened().closed(C::OrderReopened), ""),
         ("in the second of its cancellation", same_second(), "!reopen_waiting"),
         ("with an API", same_second().api(), "Refetch"),
@@ -445,13 +454,13 @@ fn reopening() {
 fn goods() {
     let renamed = || in_sync().with(|facts| facts.current.order.as_mut().unwrap().items[0].sku = Some("CUP".to_owned()));
     let shipped = || in_sync().shipped(2).with(|facts| facts.shop.is_notified = true);
-    let refunded_early = || in_sync().here(|ours| ours.has_refunded_unshipped = true);
+    let refunded_early = || in_sync().credited();
     let on_the_delivery = || refunded_early().with(|facts| facts.erp.ships_refunded_goods = true);
     check(vec![
         ("a new SKU before the export", renamed(), "change-1"),
-        ("a new SKU after it", renamed().status(Status::Confirmed), ""),
+        ("a new SKU after it", renamed().state(OrderState::Confirmed), ""),
         ("paid after shipping", shipped().paid(true), "paid(20) fulfil-1"),
-        ("only once", shipped().paid(true).here(|ours| ours.paid = 20.into()).submitted(Step::Fulfil(0), None), ""),
+        ("only once", shipped().paid(true).here(|ours| ours.ledger.paid = 20.into()).submitted(Step::Fulfil(0), None), ""),
         ("refunded before shipping", refunded_early(), ""),
         ("and the ERP keeps the goods on the delivery", on_the_delivery(), "!refunded_goods_open"),
         ("and has shipped them since", in_sync().shipped(6).open(C::RefundedGoodsOpen), "!refunded_goods_open"),
@@ -465,21 +474,21 @@ fn payments() {
     let paid = || in_sync().paid(false);
     let transfer = || in_sync().paid(true).refund("9", 5);
     let of = |code, amount: u32| Issue::new(code).amount(amount.into(), euro());
-    let replaced = |state| paid().total(25).then().here(|ours| ours.content = order(25)).issue(of(C::PaymentMismatch, 25), state);
+    let replaced = |state| paid().total(25).then().here(|ours| ours.ledger.order = order(25)).issue(of(C::PaymentMismatch, 25), state);
     check(vec![
         ("paid", paid(), "paid(20)"),
-        ("only once", paid().here(|ours| ours.paid = 20.into()), ""),
+        ("only once", paid().here(|ours| ours.ledger.paid = 20.into()), ""),
         ("edited and paid", paid().total(25), "change-1 paid(25)"),
         ("a card pays before any refund", paid().refund("9", 5), "paid(20) refund-9"),
-        ("a transfer pays after it", transfer(), "paid(15) refund-9"),
+        ("a transfer pays after it", transfer(), "refund-9 paid(15)"),
         ("unless the shop dates it later", transfer().fetched(4), "paid(20) refund-9"),
         ("the shop does not say", transfer().fetch_failed(), "!refund_awaiting_details !payment_awaiting_refund"),
         ("that refund was booked by hand", transfer().api().refund_issue(C::RefundAwaitingDetails, State::Closed), "paid(15)"),
-        ("the ERP rejected the order", paid().refund("9", 5).status(Status::Rejected), "!payment_awaiting_order"),
+        ("the ERP rejected the order", paid().refund("9", 5).state(OrderState::Rejected), "!payment_awaiting_order"),
         ("and takes it now", transfer().issue(of(C::PaymentAwaitingOrder, 20), State::Closed), "paid(20) refund-9"),
-        ("while it is being cancelled", paid().status(Status::Cancelling), "paid(20)"),
-        ("after it was cancelled", paid().status(Status::Cancelled), "!payment_not_sent"),
-        ("that issue outlasts the next event", paid().then().status(Status::Cancelled).open(C::PaymentNotSent), "!payment_not_sent"),
+        ("while it is being cancelled", paid().state(CANCELLING), "paid(20)"),
+        ("after it was cancelled", paid().state(CANCELLED), "!payment_not_sent"),
+        ("that issue outlasts the next event", paid().then().state(CANCELLED).open(C::PaymentNotSent), "!payment_not_sent"),
         ("too much", paid().submitted(Step::Pay, Some(Code::Overpayment)), "!payment_mismatch"),
         ("the order was replaced to fit", replaced(State::Open), "paid(25)"),
         ("but an operator was first", replaced(State::Closed), ""),

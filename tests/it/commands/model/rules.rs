@@ -192,9 +192,6 @@ impl Tenant {
         if old.paid > Decimal::ZERO && old.body["currency"] != intent.body["currency"] {
             return rejected(409, "CurrencyMismatch", Some(id));
         }
-        if intent.body["totals"].is_object() && decimal(&intent.body["totals"]["gross"]) < old.paid {
-            return rejected(409, "Overpayment", Some(id));
-        }
         let withdrawn = self.withdraw_export(id);
         if withdrawn.is_none() && old.status != "rejected" {
             return rejected(409, "OrderNotReplaceable", Some(id));

@@ -59,7 +59,7 @@ fn holds(world: &World, words: &str) -> bool {
 }
 
 /// An operator replaces order 1001.
-async fn correct(world: &World) {
+pub(super) async fn correct(world: &World) {
     let staff = shop_with(world, &FakeErp::start(), "hold");
     let mut corrected = smallest();
     (corrected["channel"], corrected["externalOrderId"], corrected["note"]) =
@@ -91,7 +91,7 @@ on_either_database! {
     async fn a_payment_that_an_operator_has_booked_is_never_sent(world: World) {
         let (shop, mut paid) = (Woo::connect(&world), at(8, "processing", true));
         send_unpaid(&world, &shop).await;
-        world.database().execute("UPDATE orders SET status = 'confirmed'");
+        world.database().execute("UPDATE outbox SET state = 'leased', lease_token = 'of an attempt under way'");
         paid["total"] = "17.50".into();
         shop.send_order(&paid).await;
         work(&world, &inbox(&world, &[])).await;
@@ -119,7 +119,7 @@ on_either_database! {
         assert!(has_only(&world, "internal_error") && world.count("orders") == 3);
         recover(&world).await;
         assert!(orders(&world).contains(&json!(["1001", "cancelled", "12.5"])), "{:?}", orders(&world));
-        assert_eq!(codes(&world), Vec::<String>::new());
+        assert_eq!(codes(&world), ["paid_not_refunded"]);
     }
 
     async fn a_new_event_of_the_order_ends_the_retry_delay(world: World) {
@@ -175,7 +175,8 @@ on_either_database! {
         work(&world, &inbox(&world, &[])).await;
         world.database().execute("UPDATE inbox_events SET due_at = received_at WHERE external_order_id = '1001'");
         recover(&world).await;
-        assert_eq!((holds(&world, "Elsewhere"), codes(&world)), (true, Vec::new()));
+        assert!(holds(&world, "Elsewhere"));
+        assert_eq!(codes(&world), ["goods_stopped"], "it is paid, and pending again");
     }
 
     async fn a_change_that_has_waited_replaces_no_later_correction(world: World) {

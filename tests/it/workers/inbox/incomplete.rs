@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::out_of_order::at;
+use super::out_of_order::{at, ship};
 use super::poll::{Api, KEY, connect, poll};
 use super::{codes, has, orders, retry_all};
 use support::scripted::Scripted;
@@ -97,23 +97,28 @@ on_either_database! {
         poll(&world).await;
         retry_all(&world);
         work(&world, &inbox).await;
-        assert_eq!((orders(&world)[0][1].as_str(), codes(&world).len()), (Some("cancelled"), 1));
+        assert_eq!(orders(&world)[0][1], "cancelled");
+        assert_eq!(codes(&world), ["order_incomplete", "paid_not_refunded"]);
         // The list of changes has gone past it.
         world.database().execute("UPDATE shops SET seen_until = '2026-12-18 06:00:00'");
         api.with(|api| (api.refunds, api.orders) = (vec![whole["refunds"][0].clone()], vec![whole]));
         poll(&world).await;
-        assert_eq!((world.count("refunds"), codes(&world)), (1, Vec::new()));
+        assert_eq!((world.count("refunds"), codes(&world)), (1, vec!["paid_not_refunded".to_owned()]));
     }
 
     async fn blank_return_cancels_nothing(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
-        let (mut part, mut whole) = (at(7, "completed", true), at(8, "refunded", true));
+        let (mut part, mut whole) = (at(7, "completed", true), at(10, "refunded", true));
         let refunds = vec![json!({"id": 10, "total": "-7.50"}), json!({"id": 9, "total": "-5"})];
         (part["refunds"], whole["refunds"]) = (json!([refunds[1]]), json!(refunds));
         whole["date_completed_gmt"] = "2026-12-17T07:00:00".into();
         api.with(|api| api.refunds = refunds);
-        for order in [part, blank(&whole), whole] {
+        shop.send_order(&part).await;
+        work(&world, &inbox).await;
+        ship(&world).await;
+        world.database().execute("UPDATE shipments SET created_at = '2026-12-17 09:00:00'");
+        for order in [blank(&whole), whole] {
             shop.send_order(&order).await;
             work(&world, &inbox).await;
         }
@@ -129,6 +134,7 @@ on_either_database! {
             shop.send_order(&order).await;
             work(&world, &inbox).await;
         }
-        assert_eq!((orders(&world)[0][1].as_str(), codes(&world).len()), (Some("cancelled"), 1));
+        assert_eq!(orders(&world)[0][1], "cancelled");
+        assert_eq!(codes(&world), ["paid_not_refunded", "refund_awaiting_details"], "the refund is not recorded yet");
     }
 }

@@ -224,7 +224,7 @@ on_either_database! {
         send(&world, &shop, &order("05a", json!({}))).await;
         relay.drain(&world).await;
         send(&world, &shop, &order("05b", json!({}))).await;
-        assert!(has(&world, "order_changed"), "{:?}", codes(&world));
+        assert!(has(&world, "change_rejected"), "{:?}", codes(&world));
         send(&world, &shop, &order("05b", json!({"status": "cancelled"}))).await;
         close_all(&world);
         erp.script(&[Step::Reject("no")]);

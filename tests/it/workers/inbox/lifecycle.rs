@@ -5,7 +5,7 @@ use order_service::issues::Resolution;
 use serde_json::{Value, json};
 
 use super::out_of_order::at;
-use super::{codes, has, has_only, orders, resolve, text};
+use super::{codes, has_only, orders, resolve, text};
 use crate::workers::retention;
 use support::erp::{FakeErp, Step};
 use support::orders::Tally;
@@ -128,7 +128,7 @@ on_either_database! {
             work(&world, &inbox).await;
         }
         assert_eq!(orders(&world), [json!(["41", "accepted", "12.5"])]);
-        assert!(has_only(&world, "stale_snapshot"));
+        assert_eq!(codes(&world), ["paid_not_refunded", "stale_snapshot"], "of order 42, and of 41");
     }
 
     async fn change_during_unsent_attempt_applies_afterwards(world: World) {
@@ -169,13 +169,17 @@ on_either_database! {
         send(1, 9, "17.50").await;
         send(2, 9, "18.50").await;
         assert_eq!(world.count("orders WHERE version > 1"), 2, "both are replaced");
-        assert_eq!(orders(&world), [json!(["1", "accepted", "17.5"]), json!(["2", "accepted", "0"])]);
+        assert_eq!(orders(&world), [json!(["1", "accepted", "17.5"]), json!(["2", "accepted", "17.5"])]);
+        assert_eq!(world.count("payments"), 1);
+        assert!(has_only(&world, "payment_due") && text(&world).contains("1.00 EUR"));
+        resolve(&world, "TRUE", Resolution::Close);
 
         send(3, 7, "12.50").await;
         send(3, 7, "13.50").await;
         world.database().execute("UPDATE orders SET status = 'confirmed'");
         send(3, 8, "17.50").await;
-        assert!(has(&world, "payment_mismatch") && text(&world).contains("17.50 EUR"), "{:?}", codes(&world));
+        assert_eq!(orders(&world)[2], json!(["3", "confirmed", "17.5"]));
+        assert!(has_only(&world, "change_rejected") && text(&world).contains("17.50 EUR"));
     }
 
     async fn a_change_after_the_export_is_an_issue(world: World) {
@@ -187,8 +191,8 @@ on_either_database! {
         assert_eq!((erp.orders().len(), orders(&world)), (1, vec![json!(["30", "confirmed", "0"])]));
 
         live(&world, &shop, &["05b", "05b"]).await;
-        assert!(has_only(&world, "order_changed"));
-        assert!(text(&world).starts_with("The shop has changed the order: 2 of 'Hrnček ručná výroba' instead of 3. "));
+        assert!(has_only(&world, "change_rejected"));
+        assert!(text(&world).starts_with("The ERP did not apply a change: 2 of 'Hrnček ručná výroba' instead of 3. "));
         live(&world, &shop, &["05e"]).await;
         relay.drain(&world).await;
         assert_eq!((erp.cancelled().len(), orders(&world)), (1, vec![json!(["30", "cancelled", "0"])]));

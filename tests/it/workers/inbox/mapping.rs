@@ -21,6 +21,7 @@ async fn only_order(world: &World) -> Value {
         "status",
         "erpReference",
         "paidAmount",
+        "balance",
         "refundedAmount",
         "fulfilment",
         "shipments",

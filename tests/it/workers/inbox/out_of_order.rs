@@ -4,6 +4,7 @@ use std::sync::{Arc, Barrier};
 
 use serde_json::{Value, json};
 
+use super::failures::correct;
 use super::outage::meet;
 use super::poll::{Api, KEY, connect, order, poll};
 use super::{close_all, codes, expire, has, has_only, orders, retry_all};
@@ -96,7 +97,7 @@ on_either_database! {
         erp.always("order.cancelled", Step::Status(422));
         relay.drain(&world).await;
         work(&world, &inbox).await;
-        assert!(has_only(&world, "order_changed"));
+        assert!(has_only(&world, "change_rejected"));
     }
 
     async fn older_order_without_lines_is_refetched(world: World) {
@@ -159,15 +160,19 @@ on_either_database! {
 
     async fn a_correction_survives_a_rejected_cancellation(world: World) {
         let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
-        for (hour, status) in [(7, "on-hold"), (8, "cancelled"), (9, "cancelled")] {
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        correct(&world).await;
+        let erp = FakeErp::start();
+        relay::connect(&world, TENANT, &erp, "hold");
+        erp.always("order.cancelled", Step::Status(422));
+        for (hour, status) in [(8, "cancelled"), (9, "cancelled"), (10, "on-hold")] {
+            ManualRelay::new(&world, &[]).drain(&world).await;
             shop.send_order(&at(hour, status, false)).await;
             work(&world, &inbox).await;
         }
-        world.database().execute("UPDATE orders SET status = 'confirmed', document = replace(document, 'jan@', 'new@')");
-        shop.send_order(&at(10, "on-hold", false)).await;
-        work(&world, &inbox).await;
-        assert_eq!(world.count("orders WHERE document LIKE '%new@%'"), 1);
-        assert!(has_only(&world, "order_changed"), "the shop may have changed it during the cancellation");
+        assert_eq!(world.count("orders WHERE status = 'confirmed' AND document LIKE '%Corrected%'"), 1);
+        assert!(has_only(&world, "change_conflict"), "the shop may have changed it during the cancellation");
     }
 
     async fn payments_and_refunds_with_lost_webhooks_are_found_in_trash(world: World) {
@@ -195,6 +200,8 @@ on_either_database! {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api), inbox(&world, &[SECRET, KEY]));
         let without_key = support::woocommerce::inbox(&world, &[]);
+        let erp = FakeErp::start();
+        relay::connect(&world, TENANT, &erp, "hold");
         let refunds = vec![json!({"id": 9, "total": "-5"})];
         for (hour, shown, there) in [(7, true, true), (8, false, true), (9, false, false)] {
             let mut sold = at(hour, "processing", true);
@@ -202,7 +209,8 @@ on_either_database! {
             api.with(|api| api.refunds = if there { refunds.clone() } else { Vec::new() });
             shop.send_order(&sold).await;
             work(&world, &inbox).await;
-            assert_eq!((world.count("refunds"), has_only(&world, "refund_deleted")), (1, !there));
+            ManualRelay::new(&world, &[]).drain(&world).await;
+            assert_eq!((world.count("refunds"), has_only(&world, "refund_deleted")), (i64::from(there), !there));
             if !shown && there {
                 shop.send_order(&sold).await;
                 work(&world, &without_key).await;

@@ -100,7 +100,8 @@ on_either_database! {
             shop.send_order(&later).await;
         }
         work(&world, &inbox(&world, &[])).await;
-        let sold = ["1001", "1003"].map(|id| json!([id, "accepted", "12.5"]));
+        // No parcel has left for the order that was completed and refunded.
+        let sold = [json!(["1001", "cancelled", "12.5"]), json!(["1003", "accepted", "12.5"])];
         assert_eq!((orders(&world), world.count("refunds"), codes(&world)), (sold.to_vec(), 1, Vec::new()));
     }
 

@@ -126,14 +126,14 @@ on_either_database! {
         assert_eq!(Vec::from_iter(asked), ["1", "2", "3"]);
     }
 
-    async fn full_refund_before_completion_cancels_the_order(world: World) {
+    async fn full_refund_before_any_parcel_cancels_even_a_completed_order(world: World) {
         let shop = Woo::connect(&world);
         for (id, completed) in [(1, None), (2, Some("2026-12-17T06:28:27"))] {
             send(&world, &shop, &order("12c", json!({"id": id, "date_paid_gmt": null}))).await;
             let refunds = json!([{"id": 9, "total": "-12.50"}, {"id": 8, "total": "-0.00"}]);
             send(&world, &shop, &order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": completed, "refunds": refunds}))).await;
         }
-        assert_eq!(orders(&world), [json!(["1", "cancelled", "12.5"]), json!(["2", "accepted", "12.5"])]);
+        assert_eq!(orders(&world), [json!(["1", "cancelled", "12.5"]), json!(["2", "cancelled", "12.5"])]);
         assert_eq!((world.count("refunds"), codes(&world)), (2, Vec::new()));
 
         let mut by_card = order("12c", json!({"id": 3, "total": "5", "gift_cards": [{"id": 1}]}));

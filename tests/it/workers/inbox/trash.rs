@@ -63,7 +63,7 @@ on_either_database! {
 
     async fn cancellation_before_trashing_applies(world: World) {
         sold(&world, &Scripted::start(), trashed(1001, "cancelled")).await;
-        assert_eq!((orders(&world)[0][1].as_str(), codes(&world)), (Some("cancelled"), Vec::new()));
+        assert_eq!((orders(&world)[0][1].as_str(), codes(&world)), (Some("cancelled"), vec!["paid_not_refunded".to_owned()]));
     }
 
     async fn a_status_from_an_earlier_time_in_the_trash_cancels_nothing(world: World) {

@@ -41,21 +41,35 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn assert_issues_unchanged(database: &Database) {
+fn assert_open_issues(database: &Database, expected: &[(&str, &str)]) {
     let rows = database.rows("SELECT external_order_id, code FROM issues WHERE state = 'open'");
     let mut open: Vec<_> = rows.iter().map(|row| (text(&row["external_order_id"]), text(&row["code"]))).collect();
     open.sort_unstable();
-    assert_eq!(open, OPEN, "{:?}", database.dialect());
+    assert_eq!(open, expected, "{:?}", database.dialect());
 }
 
-fn effects(database: &Database) -> Vec<Vec<Value>> {
-    let queries = [
-        "SELECT order_id, status, version FROM orders",
-        "SELECT payment_id FROM payments",
-        "SELECT refund_id FROM refunds",
-        "SELECT message_id, state FROM outbox",
-    ];
-    queries.map(|query| database.rows(&format!("{query} ORDER BY 1"))).into()
+/// Every order, payment, refund and message, with an id that changes when it does.
+fn effects(database: &Database) -> Vec<Value> {
+    database.rows(
+        "SELECT id, coalesce(external_order_id, '') || ' ' || what AS effect FROM ( \
+            SELECT tenant_id, order_id, order_id || version AS id, status AS what FROM orders \
+            UNION ALL SELECT tenant_id, order_id, payment_id, 'payment' FROM payments \
+            UNION ALL SELECT tenant_id, order_id, refund_id, 'refund' FROM refunds \
+            UNION ALL SELECT tenant_id, order_id, message_id || state, kind FROM outbox \
+         ) AS effects JOIN orders USING (tenant_id, order_id)",
+    )
+}
+
+/// Describes the effects that are new or changed, sorted. Asserts that none is gone.
+fn effects_since(database: &Database, before: &[Value]) -> Vec<String> {
+    let after = effects(database);
+    for old in before {
+        assert!(after.iter().any(|row| row["effect"] == old["effect"]), "{old}");
+    }
+    let new = after.iter().filter(|row| !before.contains(row));
+    let mut new: Vec<String> = new.map(|row| text(&row["effect"]).to_owned()).collect();
+    new.sort();
+    new
 }
 
 /// The recorded webhooks: path, topic and order.
@@ -78,7 +92,7 @@ async fn resend(service: &Process, (path, topic, order): &(&str, &str, Value)) {
 async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
     for dialect in DIALECTS {
         let (database, recording) = upgraded(dialect);
-        assert_issues_unchanged(&database);
+        assert_open_issues(&database, &OPEN);
         let service = Process::serve(database.url(), &[("ORDERS_RELAY", "off")]);
         let operator = Caller::new(service.address(), Some(text(&recording["apiKeys"]["acme"]).to_owned()));
         let page = operator.get("/v1/stuck?limit=100").await.expect(200).json();
@@ -106,7 +120,7 @@ async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
 }
 
 #[tokio::test]
-async fn webhooks_that_are_sent_again_have_no_effect() {
+async fn webhooks_that_are_sent_again_have_no_second_effect() {
     for dialect in DIALECTS {
         let (database, recording) = upgraded(dialect);
         let service = Process::serve(database.url(), &[SECRET, ("ORDERS_RELAY", "off")]);
@@ -122,10 +136,17 @@ async fn webhooks_that_are_sent_again_have_no_effect() {
             resend(&service, webhook).await;
             inbox.process_once().await.expect("the database works");
         }
-        assert_eq!(effects(&database), before, "{dialect:?}");
+        // Version 0.1 could not store three edits, and so not the payment that followed one.
+        let first_effects = ["108 confirmed", "108 payment", "108 payment.received", "110 confirmed", "30 confirmed"];
+        assert_eq!(effects_since(&database, &before), first_effects, "{dialect:?}");
         // The API of one shop is down, so its stale webhooks are reported.
         database.execute("DELETE FROM issues WHERE code = 'stale_snapshot' AND channel = 'woocommerce/cz'");
-        assert_issues_unchanged(&database);
+        let open = OPEN.into_iter().filter_map(|(order, code)| match code {
+            "order_changed" => Some((order, "change_rejected")),
+            "payment_mismatch" => None,
+            _ => Some((order, code)),
+        });
+        assert_open_issues(&database, &open.collect::<Vec<_>>());
     }
 }
 
@@ -205,7 +226,11 @@ async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
             inbox.process_once().await.expect("the database works");
         }
         assert_eq!(database.count("inbox_events WHERE due_at IS NOT NULL"), 0);
-        assert_eq!(effects(&database), effects_before, "{dialect:?}");
+        // Version 0.2 ignored the hold of order 22.
+        assert_eq!(effects_since(&database, &effects_before), ["22 confirmed", "22 order.amended"], "{dialect:?}");
+        let hold = "issues WHERE external_order_id = '22' AND code = 'goods_stopped'";
+        assert_eq!(database.count(hold), 1);
+        database.execute(&format!("DELETE FROM {hold}"));
         assert_eq!(issues(), issues_before, "{dialect:?}");
     }
 }

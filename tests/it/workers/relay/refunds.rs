@@ -46,7 +46,8 @@ on_either_database! {
         assert_eq!(message.as_object_mut().and_then(|message| message.remove("order")).expect("it has it")["items"][0]["sku"], "ABC");
         let refund_id = world.rows("SELECT refund_id FROM refunds")[0]["refund_id"].clone();
         assert_eq!(message, json!({"type": "refund.created", "reference": "web/one", "orderId": order_id, "earlierRefunds": [],
-            "refund": {"refundId": refund_id, "orderId": order_id, "amount": "5", "currency": "EUR", "externalRefundId": "r1"}}));
+            "refund": {"refundId": refund_id, "orderId": order_id, "amount": "5", "currency": "EUR", "externalRefundId": "r1",
+                "creditedAmount": "5", "repaidAmount": "0", "creditedItems": []}}));
         let stored = world.rows("SELECT destination, kind FROM outbox WHERE destination <> 'erp'");
         assert_eq!(stored, [json!({"destination": "erp.refund", "kind": "refund.created"})]);
     }
