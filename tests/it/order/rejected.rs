@@ -3,6 +3,7 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use crate::desk::repairs::Operator;
 use crate::issues::list;
 use support::erp::{FakeErp, Step};
 use support::http::{Caller, Response, send};
@@ -103,5 +104,24 @@ on_either_database! {
         assert_eq!(operation(&shop, &operation_id).await["error"], "RefusedByErp");
         let late = shop.post(&format!("/v1/orders/{other}/cancel"), "c", &json!({})).await.expect(409);
         assert_eq!(late.error(), "OrderNotCancellable");
+    }
+
+    /// Its refund was withdrawn with it, so the ERP would get too high a sale.
+    async fn an_abandoned_order_is_never_exported_again(world: World) {
+        let erp = FakeErp::start();
+        let relay = ManualRelay::new(&world, &[]);
+        let (shop, order_id, rejected, _) = rejected(&world, &erp, &relay).await;
+        shop.post("/v1/refunds", "r", &json!({"orderId": order_id, "amount": "2", "currency": "EUR"})).await.expect(201);
+        decide(&shop, &rejected, "resolve", json!({"outcome": "abandoned", "reason": "a test"})).await.expect(200);
+
+        assert_eq!(put_again(&shop, &order_id, "*").await.expect(409).error(), "OrderNotReplaceable");
+        let version = world.rows("SELECT version FROM orders")[0]["version"].to_string();
+        let form = [("kind", "shipping"), ("version", &version), ("city", "Bonn"), ("country", "DE")];
+        let page = Operator::new(&world).await.post(&format!("/desk/orders/{order_id}/address"), &form).await.expect(409).text();
+        assert!(page.contains("already abandoned"), "{page}");
+
+        relay.drain(&world).await;
+        assert_eq!(order(&shop, &order_id).await["status"], "rejected");
+        assert_eq!(erp.requests("POST").len(), 1);
     }
 }

@@ -45,6 +45,8 @@ const CRATES: &[(&str, &[&str])] = &[
     ("dotenvy", &["main", "config"]),
 ];
 
+const STATUS_WRITER: &str = "src/store/order/state.rs";
+
 pub const RULES: &[Rule] = &[
     Rule {
         name: "dependencies run one way",
@@ -79,6 +81,16 @@ pub const RULES: &[Rule] = &[
         good: &[
             ("src/api/orders.rs", "use actix_web::web;"),
             ("src/db/pool.rs", "use {diesel::Connection, r2d2::Pool};"),
+        ],
+    },
+    Rule {
+        name: "one file writes an order's status",
+        scope: Scope::Service,
+        check: status_writes,
+        bad: &[("src/commands/cancel_order.rs", "fn f() { update.set((orders::status.eq(Status::Cancelled), now)); }")],
+        good: &[
+            (STATUS_WRITER, "fn f() { update.set(orders::status.eq(status)); }"),
+            ("src/api/orders.rs", "fn f() { orders::table.filter(orders::status.eq(status)); }"),
         ],
     },
     Rule {
@@ -131,6 +143,16 @@ fn crates_out_of_place(file: &Source) -> Vec<Violation> {
         unless_in(file, modules, found, &format!("only {} may use it", modules.join(", ")))
     };
     CRATES.iter().flat_map(place).collect()
+}
+
+/// Diesel assigns and compares with the same `eq`, so any use outside a filter counts as a write.
+fn status_writes(file: &Source) -> Vec<Violation> {
+    if file.path == STATUS_WRITER {
+        return Vec::new();
+    }
+    let is_write = |text: &str| text.contains("orders::status.eq(") && !text.contains("filter(orders::status");
+    let writes = (1..).zip(file.text.lines()).filter(|(_, text)| is_write(text));
+    writes.map(|(line, _)| Violation { line, advice: "apply an event with `order::Update`".to_owned() }).collect()
 }
 
 /// A violation for each matching mention, unless the file is in one of these modules.

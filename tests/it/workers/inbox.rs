@@ -3,6 +3,7 @@
 
 mod after_export;
 mod any_order;
+mod balance;
 mod concurrency;
 mod docs;
 mod failures;

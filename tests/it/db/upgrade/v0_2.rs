@@ -1,13 +1,18 @@
 //! The databases that version 0.2.0 wrote. `v0_2/README.md` lists their orders.
 
+use order_service::order::ledger;
+use order_service::store::order;
 use serde_json::{Value, json};
 
 use super::{DIALECTS, assert_replays, load_and_migrate, text};
+use crate::workers::retention::connect;
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::http::Caller;
 use support::process::Process;
 use support::relay::{ManualRelay, make_due_on};
+use support::woocommerce::CHANNEL;
+use support::world::TENANT;
 
 /// Like [`super::upgraded`], for version 0.2.0.
 pub fn upgraded(dialect: Dialect) -> (Database, Value) {
@@ -69,5 +74,38 @@ async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {
             posts.map(|post| json!({"message_id": post.header("idempotency-key"), "payload": post.body})).collect();
         sent.sort_by_key(|post| post["message_id"].to_string());
         assert_eq!(sent, webhooks, "{dialect:?}");
+    }
+}
+
+#[test]
+fn refunds_are_split_by_the_balance() {
+    // The order; then repaid, credited, owed to the customer, and the mugs that the customer is due.
+    let expected = [
+        ("1", ["0", "5", "0", "3"]),
+        ("2", ["0", "11.9", "0", "2"]),
+        ("4", ["0", "0", "0", "3"]),
+        ("5", ["0", "5", "0", "3"]),
+        ("6", ["0", "5", "-30.7", "3"]),
+        ("9", ["0", "0", "11.9", "2"]),
+        ("11", ["11.9", "0", "0", "2"]),
+        ("12", ["11.9", "0", "0", "2"]),
+        ("13", ["11.9", "0", "0", "2"]),
+        ("14", ["11.9", "0", "11.9", "1"]),
+        ("15", ["0", "0", "-11.9", "4"]),
+        ("21", ["0", "5", "0", "3"]),
+        ("32", ["11.9", "0", "0", "2"]),
+    ];
+    for dialect in DIALECTS {
+        let (database, _) = upgraded(dialect);
+        let mut db = connect(&database);
+        let found = expected.map(|(id, _)| {
+            let row = order::by_shop_id(&mut db, TENANT, CHANNEL, id).expect("the database works");
+            let ledger = ledger::load(&mut db, TENANT, &row.expect("the fixture has it")).expect("it is readable");
+            let balance = ledger.balance();
+            let mugs = ledger.goods_of(&ledger.order.items[0]).due();
+            let figures = [balance.repaid, balance.credited(), balance.owed().expect("it has a total"), mugs];
+            (id, figures.map(|figure| figure.normalize().to_string()))
+        });
+        assert_eq!(json!(found), json!(expected), "{dialect:?}");
     }
 }

@@ -15,14 +15,14 @@ use support::world::{TENANT, World, on_either_database};
 
 /// Sends an order twice, as if the first response was lost, and lets the inbox and the relay
 /// finish.
-async fn save(world: &World, shop: &Woo, order: &Value) {
+pub(super) async fn save(world: &World, shop: &Woo, order: &Value) {
     for _ in 0..2 {
         shop.send_order(order).await;
         settle(world).await;
     }
 }
 
-async fn settle(world: &World) {
+pub(super) async fn settle(world: &World) {
     let inbox = inbox(world, &[KEY]);
     work(world, &inbox).await;
     ManualRelay::new(world, &[]).drain(world).await;
@@ -38,30 +38,30 @@ fn notified(world: &World) -> FakeErp {
     shop
 }
 
-fn received(receiver: &FakeErp) -> Vec<Value> {
+pub(super) fn received(receiver: &FakeErp) -> Vec<Value> {
     receiver.requests("POST").iter().map(|post| serde_json::from_str(&post.body).expect("JSON")).collect()
 }
 
-fn types(receiver: &FakeErp) -> Vec<Value> {
+pub(super) fn types(receiver: &FakeErp) -> Vec<Value> {
     received(receiver).iter().map(|event| event["type"].clone()).collect()
 }
 
-fn column(world: &World, name: &str, rest: &str) -> Vec<String> {
+pub(super) fn column(world: &World, name: &str, rest: &str) -> Vec<String> {
     let rows = world.rows(&format!("SELECT {name} FROM {rest}"));
     rows.iter().map(|row| row[name].as_str().expect("text").to_owned()).collect()
 }
 
-fn delivered(world: &World) -> Vec<String> {
+pub(super) fn delivered(world: &World) -> Vec<String> {
     column(world, "kind", "outbox WHERE state = 'delivered' ORDER BY created_at, position")
 }
 
 /// An operator, and the id of the only order.
-fn operator(world: &World) -> (Caller, String) {
+pub(super) fn operator(world: &World) -> (Caller, String) {
     let scopes = ["orders:write", "orders:read", "shipments:write", "operations:manage"];
     (world.caller(TENANT, "desk", &scopes), column(world, "order_id", "orders").remove(0))
 }
 
-fn with_refund(mut order: Value, amount: &str) -> Value {
+pub(super) fn with_refund(mut order: Value, amount: &str) -> Value {
     order["refunds"] = json!([{"id": 90, "reason": "", "total": format!("-{amount}")}]);
     order
 }

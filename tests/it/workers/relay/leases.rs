@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use order_service::commands::amend_order::AmendOrder;
 use order_service::db::Db;
-use order_service::outbox::State;
+use order_service::outbox::{Queue, State};
+use order_service::store::connection::Destination;
 use order_service::store::connection::outcome::Failure;
-use order_service::workers::relay::lease::LeasePolicy;
+use order_service::workers::relay::lease::{self, LeasePolicy};
 use order_service::workers::relay::{Plan, record};
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -13,10 +15,11 @@ use tokio::net::TcpListener;
 use crate::workers::retention::{FORGOTTEN, age_where};
 use support::database::Database;
 use support::erp::{FakeErp, Step};
+use support::orders::with;
 use support::proxy::{Mode, Proxy};
 use support::relay::{
-    ManualRelay, connect_to, create, end_leases, end_settle_window, lease_for_erp, make_due, operation, outcomes,
-    relay_config, shop_with,
+    ManualRelay, connect_sandbox, connect_to, create, end_leases, end_settle_window, lease_for_erp, make_due,
+    operation, outcomes, relay_config, shop_with, submit,
 };
 use support::transaction::OpenTransaction;
 use support::wait::eventually;
@@ -213,6 +216,35 @@ on_both_databases! {
         let kinds: Vec<String> = erp.requests("POST").iter().map(|request| request.body.clone()).collect();
         assert!(kinds[2].contains(r#""amount":"1""#) && kinds[3].contains(r#""amount":"2""#), "{kinds:?}");
         assert_eq!(world.rows("SELECT DISTINCT status FROM operations"), [json!({"status": "succeeded"})]);
+    }
+
+    /// Each attempt writes the whole ledger to Odoo, so an older one must not finish last.
+    async fn a_refund_and_an_amendment_of_one_order_are_never_leased_together_for_odoo(world: World) {
+        let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
+        connect_sandbox(&world, TENANT);
+        let mut content = with(&json!({"currency": "EUR", "totals": {"gross": "20"}}));
+        let created = shop.post("/v1/orders", "order", &content).await.expect(201).json();
+        let order_id = created["orderId"].as_str().expect("an id");
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        world.database().execute("UPDATE connections SET kind = 'odoo'");
+        let mut db = crate::workers::retention::connect(world.database());
+        let mut take = |destination| {
+            let queue = Queue { tenant_id: TENANT.clone(), destination };
+            lease::lease(&mut db, &queue, TERMS).expect("the database works").map(|(_, leased)| leased).unwrap_or_default()
+        };
+        let refund = json!({"orderId": order_id, "amount": "5", "currency": "EUR"});
+
+        shop.post("/v1/refunds", "first", &refund).await.expect(201);
+        assert_eq!(take(Destination::Refunds).len(), 1);
+        content["note"] = json!("Ring twice");
+        submit::<AmendOrder>(&world, order_id, &content).await;
+        assert_eq!(take(Destination::Erp).len(), 0);
+
+        world.database().execute("UPDATE outbox SET state = 'delivered', lease_token = NULL WHERE state = 'leased'");
+        shop.post("/v1/refunds", "second", &refund).await.expect(201);
+        let amendment = take(Destination::Erp).pop().expect("the first refund has arrived");
+        assert_eq!(amendment.ledger.expect("the order has changed").refunds.len(), 2);
+        assert_eq!(take(Destination::Refunds).len(), 0);
     }
 }
 

@@ -1,0 +1,270 @@
+//! Sequences of edits, payments, refunds and cancellations, from the shop's webhooks to the ERP.
+
+use model::ledger::{Ledger, Stop};
+use order_service::order::ledger;
+use order_service::store::order;
+use serde_json::{Value, json};
+
+use super::after_export::{column, delivered, operator, received, save, settle, types, with_refund};
+use super::out_of_order::{at, ship};
+use super::poll::{self, Api, KEY};
+use super::{codes, has_only, orders, text};
+use crate::workers::retention::connect;
+use support::erp::{FakeErp, Step};
+use support::relay::{self, ManualRelay, connect_sandbox};
+use support::scripted::Scripted;
+use support::woocommerce::{CHANNEL, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases, on_either_database};
+
+const NO_ISSUES: [&str; 0] = [];
+
+/// Order 1001 at this hour: mugs at 10 EUR each, paid by card.
+fn mugs(hour: u8, status: &str, quantity: u32) -> Value {
+    let total = format!("{}.00", 10 * quantity);
+    let mut order = at(hour, status, true);
+    order["line_items"] = json!([
+        {"id": 7, "name": "Mug", "sku": "MUG", "product_id": 11, "quantity": quantity, "total": total, "total_tax": "0"},
+    ]);
+    order["shipping_lines"] = json!([]);
+    order["total"] = json!(total);
+    order["total_tax"] = json!("0");
+    order["payment_method"] = json!("stripe");
+    order
+}
+
+/// Two mugs are reduced to one. The difference equals the new total, so the shop says `refunded`.
+fn halved_and_refunded() -> [Value; 3] {
+    [mugs(8, "processing", 2), mugs(9, "processing", 1), with_refund(mugs(10, "refunded", 1), "10.00")]
+}
+
+fn webhook_erp(world: &World) -> FakeErp {
+    let erp = FakeErp::start();
+    relay::connect(world, TENANT, &erp, "resend");
+    erp
+}
+
+fn stored_ledger(world: &World) -> Ledger {
+    let mut db = connect(world.database());
+    let row = order::by_shop_id(&mut db, TENANT, CHANNEL, "1001").expect("the database works");
+    ledger::load(&mut db, TENANT, &row.expect("it is imported")).expect("the database works")
+}
+
+#[track_caller]
+fn assert_settled(world: &World, net_sale: u32, mugs_to_ship: u32) {
+    let ledger = stored_ledger(world);
+    assert_eq!(ledger.stop(), None);
+    assert_eq!(ledger.balance().net_sale(), Some(net_sale.into()));
+    assert_eq!(ledger.balance().owed(), Some(0.into()));
+    assert_eq!(ledger.goods_of(&ledger.order.items[0]).open(), mugs_to_ship.into());
+    assert_eq!(codes(world), NO_ISSUES);
+}
+
+/// An operator closes the order's issues.
+async fn close(world: &World) {
+    let issue_id = column(world, "issue_id", "issues WHERE state = 'open' ORDER BY created_at DESC").remove(0);
+    let decision = json!({"outcome": "done", "reason": "a test"});
+    operator(world).0.post(&format!("/v1/deliveries/{issue_id}/resolve"), &issue_id, &decision).await.expect(200);
+    settle(world).await;
+}
+
+/// The shop refunds 5 EUR and deletes that again, after the ERP has given `response` to it.
+async fn deleted_refund_is_never_booked(world: &World, response: Step) {
+    let api = Scripted::<Api>::start();
+    let shop = poll::connect(world, &api);
+    let erp = webhook_erp(world);
+    save(world, &shop, &mugs(8, "processing", 2)).await;
+    api.with(|api| api.refunds = vec![json!({"id": 90, "amount": "5.00"})]);
+    shop.send_order(&with_refund(mugs(9, "processing", 2), "5.00")).await;
+    work(world, &inbox(world, &[KEY])).await;
+    erp.script(&[response]);
+    assert_eq!(ManualRelay::new(world, &[]).step().await, 1);
+    let operation_id = column(world, "operation_id", "refunds").remove(0);
+
+    api.with(|api| api.refunds.clear());
+    save(world, &shop, &mugs(10, "processing", 2)).await;
+    let retry = operator(world).0.post(&format!("/v1/operations/{operation_id}/retry"), "retry", &json!({})).await;
+    assert_eq!(retry.expect(409).error(), "OperationNotUnresolved");
+    settle(world).await;
+    assert_eq!(erp.refunds().len(), 0);
+    assert_settled(world, 20, 2);
+}
+
+on_both_databases! {
+    async fn refunding_the_difference_of_a_halved_order_cancels_nothing(world: World) {
+        let shop = Woo::connect(&world);
+        connect_sandbox(&world, TENANT);
+        for (order, issue) in halved_and_refunded().iter().zip([None, Some("paid_not_refunded"), None]) {
+            save(&world, &shop, order).await;
+            assert_eq!(codes(&world), issue.as_slice());
+        }
+        assert_eq!(delivered(&world), ["order.created", "payment.received", "order.amended", "refund.created"]);
+        assert_settled(&world, 10, 1);
+    }
+
+    async fn an_order_reopened_before_its_export_is_sent_with_its_money(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        world.database().execute("UPDATE connections SET paused_at = created_at");
+        for (hour, status, ours) in [(8, "processing", "accepted"), (9, "cancelled", "cancelled"), (10, "processing", "accepted")] {
+            save(&world, &shop, &with_refund(mugs(hour, status, 2), "5.00")).await;
+            assert_eq!(orders(&world), [json!(["1001", ours, "20"])]);
+        }
+        world.database().execute("UPDATE connections SET paused_at = NULL");
+        settle(&world).await;
+        assert_eq!(types(&erp), ["order.created", "payment.received", "refund.created"]);
+        assert_eq!(world.count("operations WHERE completed_at IS NULL"), 0);
+        assert_settled(&world, 15, 2);
+    }
+
+    async fn a_refund_that_is_deleted_after_its_rejection_is_never_booked(world: World) {
+        deleted_refund_is_never_booked(&world, Step::Reject("the period is closed")).await;
+    }
+}
+
+on_either_database! {
+    async fn a_refund_that_is_deleted_during_an_outage_is_never_booked(world: World) {
+        deleted_refund_is_never_booked(&world, Step::Busy("1")).await;
+    }
+
+    async fn deleting_the_refund_of_an_unexported_order_needs_no_operator(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = poll::connect(&world, &api);
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        api.with(|api| api.refunds = vec![json!({"id": 90, "amount": "20.00"})]);
+        save(&world, &shop, &with_refund(mugs(9, "refunded", 2), "20.00")).await;
+        assert_eq!(orders(&world), [json!(["1001", "cancelled", "20"])]);
+        api.with(|api| api.refunds.clear());
+        let erp = webhook_erp(&world);
+        save(&world, &shop, &mugs(10, "processing", 2)).await;
+        assert_eq!(types(&erp), ["order.created", "payment.received"]);
+        assert_settled(&world, 20, 2);
+    }
+
+    async fn a_halved_and_refunded_order_is_imported_from_one_backlog(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        for order in halved_and_refunded() {
+            shop.send_order(&order).await;
+        }
+        settle(&world).await;
+        let [order, payment, refund] = &received(&erp)[..] else { panic!("{:?}", types(&erp)) };
+        assert_eq!(order["order"]["items"][0]["qty"], "1");
+        assert_eq!(payment["payment"]["amount"], "20");
+        assert_eq!(refund["refund"]["creditedAmount"], "0");
+        assert_settled(&world, 10, 1);
+    }
+
+    async fn a_webhook_erp_learns_that_a_refund_credits_nothing(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        // The webhook of the edit is lost.
+        let [paid, _, refunded] = halved_and_refunded();
+        save(&world, &shop, &paid).await;
+        save(&world, &shop, &refunded).await;
+        assert_eq!(types(&erp), ["order.created", "payment.received", "refund.created"]);
+        let refund = &received(&erp)[2]["refund"];
+        assert_eq!([&refund["amount"], &refund["repaidAmount"], &refund["creditedAmount"]], ["10", "10", "0"]);
+        assert!(has_only(&world, "change_rejected") && text(&world).contains("1 of 'Mug' instead of 2"));
+        close(&world).await;
+        assert_settled(&world, 10, 1);
+    }
+
+    async fn an_operators_cancellation_that_the_erp_declines_is_an_issue(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        let (desk, order_id) = operator(&world);
+        erp.script(&[Step::Reject("it is packed")]);
+        desk.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
+        settle(&world).await;
+        assert_eq!(codes(&world), ["cancel_rejected"]);
+        save(&world, &shop, &mugs(9, "processing", 2)).await;
+        assert_eq!(codes(&world), ["cancel_rejected"], "the shop knows nothing of it");
+        close(&world).await;
+        save(&world, &shop, &mugs(10, "processing", 2)).await;
+        assert_eq!(codes(&world), NO_ISSUES);
+        assert_eq!(orders(&world), [json!(["1001", "confirmed", "20"])]);
+    }
+
+    async fn closing_a_due_payment_releases_the_goods(world: World) {
+        let shop = Woo::connect(&world);
+        connect_sandbox(&world, TENANT);
+        save(&world, &shop, &mugs(8, "processing", 1)).await;
+        save(&world, &shop, &mugs(9, "processing", 3)).await;
+        assert!(has_only(&world, "payment_due") && text(&world).contains("20.00 EUR"));
+        assert_eq!(stored_ledger(&world).stop(), Some(Stop::Underpaid));
+
+        close(&world).await;
+        save(&world, &shop, &mugs(10, "processing", 3)).await;
+        assert_eq!(delivered(&world)[2..], ["order.amended", "order.amended"]);
+        assert_eq!(world.count(r#"outbox WHERE payload LIKE '%"releasesHold":true%'"#), 1);
+        assert_eq!(stored_ledger(&world).stop(), None);
+        assert_eq!(orders(&world), [json!(["1001", "confirmed", "10"])], "no payment is inferred");
+        assert_eq!(codes(&world), NO_ISSUES);
+    }
+
+    async fn a_hold_after_the_payment_stops_the_goods_until_it_ends(world: World) {
+        let shop = Woo::connect(&world);
+        connect_sandbox(&world, TENANT);
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        save(&world, &shop, &mugs(9, "on-hold", 2)).await;
+        assert_eq!(stored_ledger(&world).stop(), Some(Stop::OnHold));
+        assert_eq!(codes(&world), ["goods_stopped"]);
+        save(&world, &shop, &mugs(10, "processing", 2)).await;
+        assert_eq!(delivered(&world)[2..], ["order.amended", "order.amended"]);
+        assert_settled(&world, 20, 2);
+    }
+
+    async fn a_refund_booked_by_hand_counts_and_is_never_sent(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = poll::connect(&world, &api);
+        let erp = webhook_erp(&world);
+        save(&world, &shop, &with_refund(mugs(8, "processing", 2), "5.00")).await;
+        assert_eq!(codes(&world), ["refund_awaiting_details"]);
+        close(&world).await;
+        assert_settled(&world, 15, 2);
+
+        api.with(|api| api.refunds = vec![json!({"id": 90, "amount": "5.00"})]);
+        save(&world, &shop, &with_refund(mugs(9, "cancelled", 2), "5.00")).await;
+        assert!(has_only(&world, "paid_not_refunded") && text(&world).contains("15.00 EUR"));
+        assert_eq!(types(&erp), ["order.created", "payment.received", "order.cancelled"]);
+    }
+
+    async fn a_refund_booked_by_hand_before_the_payment_leaves_nothing_due(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = poll::connect(&world, &api);
+        let mut order = with_refund(mugs(8, "processing", 2), "5.00");
+        order["payment_method"] = json!("bacs");
+        save(&world, &shop, &order).await;
+        close(&world).await;
+        assert_eq!(orders(&world), [json!(["1001", "accepted", "15"])]);
+        ship(&world).await;
+        assert_settled(&world, 15, 0);
+    }
+
+    async fn a_payment_booked_by_hand_counts_and_is_never_sent(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        let grant = |scopes: &str| world.database().execute(&format!("UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CHANNEL}'"));
+        grant("orders:write");
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        assert_eq!(codes(&world), ["payment_not_sent"]);
+        close(&world).await;
+        assert_settled(&world, 20, 2);
+
+        grant("orders:write,payments:write");
+        save(&world, &shop, &mugs(9, "cancelled", 2)).await;
+        assert!(has_only(&world, "paid_not_refunded") && text(&world).contains("20.00 EUR"));
+        assert_eq!(types(&erp), ["order.created", "order.cancelled"]);
+    }
+
+    async fn an_order_paid_and_cancelled_before_its_import_is_an_issue_until_it_is_refunded(world: World) {
+        let shop = Woo::connect(&world);
+        shop.send_order(&mugs(8, "processing", 2)).await;
+        save(&world, &shop, &mugs(9, "cancelled", 2)).await;
+        assert!(has_only(&world, "paid_not_refunded") && text(&world).contains("20.00 EUR"));
+        save(&world, &shop, &with_refund(mugs(10, "refunded", 2), "20.00")).await;
+        assert_eq!(codes(&world), NO_ISSUES);
+        assert_eq!(world.count("orders"), 0);
+    }
+}
