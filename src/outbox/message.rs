@@ -222,6 +222,7 @@ impl Leased {
             failing_since: None,
             unknown_since: None,
             not_found_since: None,
+            ledger: None,
             stalled_at: None,
             restored_at: None,
             resend_requested: false,
