@@ -141,9 +141,10 @@ impl Plan<'_> {
         let current = &self.facts.current;
         let refunded_at = self.last_refund_at().map_or(self.changed_at(), |at| at.min(self.facts.received_at));
         let is_return = was_shipped_by(ours, refunded_at) && !self.has(IssueCode::RefundedButShipped);
-        // Our balance is out of date while an edit, or the deletion of a refund, cannot be applied.
+        // Our balance is out of date while an edit, a refund or its deletion cannot be applied.
         let has_same_figures = !current.deleted
             && self.has_same_total(ours)
+            && self.unrecorded_refunds(ours) <= ours.ledger.balance().refundable()
             && ours.refunds.iter().all(|(id, by_inbox)| !by_inbox || current.refund_ids.contains(id));
         let is_in_full =
             (current.stage == Stage::Refunded || has_same_figures) && self.expected_balance(ours).is_refunded_in_full();
