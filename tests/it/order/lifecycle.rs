@@ -71,18 +71,19 @@ const FROM_THE_SHOP: &[Row<ShopCase>] = &[
     (|c| c.ours == Ours::Missing && c.shop == Shop::Deleted, "!deleted_before_import"),
     (|c| c.ours == Ours::Missing && matches!(c.shop, Shop::Pending | Shop::Failed | Shop::Cancelled | Shop::Refunded), ""),
 
-    (|c| c.is_active() && matches!(c.shop, Shop::Pending | Shop::Processing | Shop::Custom), ""),
+    (|c| c.goes_on() && matches!(c.shop, Shop::Pending | Shop::Processing | Shop::Custom), ""),
     (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Accepted | Ours::Rejected), "change"),
     (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Held | Ours::Confirmed), "amend"),
-    (|c| c.shop == Shop::Paid && c.is_active() && c.ours != Ours::Rejected, "paid"),
-    (|c| c.shop == Shop::Paid && c.ours == Ours::Rejected, "!payment_awaiting_order"),
+    (|c| c.shop == Shop::Paid && c.goes_on() && c.ours != Ours::Rejected, "paid"),
+    (|c| c.shop == Shop::Paid && c.goes_on() && c.ours == Ours::Rejected, "!payment_awaiting_order"),
     (|c| c.shop == Shop::RefundAdded && (c.is_active() || c.ours == Ours::CancelledElsewhere), "refund"),
     (|c| c.shop == Shop::RefundDeleted && c.ours != Ours::Missing, "withdraw"),
-    (|c| c.shop == Shop::Failed && c.is_active() && c.ours != Ours::Held, "!payment_failed"),
-    (|c| c.shop == Shop::Failed && c.ours == Ours::Held, ""),
+    (|c| c.shop == Shop::Failed && c.goes_on() && c.ours != Ours::Held, "!payment_failed"),
+    (|c| c.shop == Shop::Failed && c.goes_on() && c.ours == Ours::Held, ""),
     (|c| c.shop == Shop::Cancelled && c.is_active(), "cancel"),
-    (|c| c.shop == Shop::Refunded && c.is_active() && c.shipped == Fulfilment::Open, "cancel"),
-    (|c| c.shop == Shop::Refunded && c.is_active() && c.shipped == Fulfilment::Partly, "!refunded_but_shipped"),
+    (|c| c.is_refunded_early() && c.shipped == Fulfilment::Open && (c.shop != Shop::Paid || c.ours == Ours::Rejected), "cancel"),
+    (|c| c.is_refunded_early() && c.shipped == Fulfilment::Open && c.shop == Shop::Paid && c.ours != Ours::Rejected, "paid"),
+    (|c| c.is_refunded_early() && c.shipped == Fulfilment::Partly, "!refunded_but_shipped"),
     (|c| c.shop == Shop::Deleted && c.is_active() && c.shipped != Fulfilment::Shipped, "!order_deleted"),
     (|c| matches!(c.shop, Shop::Refunded | Shop::Deleted) && c.is_active() && c.shipped == Fulfilment::Shipped, ""),
 
@@ -258,6 +259,18 @@ impl ShopCase {
         matches!(self.ours, Ours::Accepted | Ours::Rejected | Ours::Held | Ours::Confirmed)
     }
 
+    /// Whether it is refunded in full before its last parcel. The shop's status need not say so.
+    fn is_refunded_early(self) -> bool {
+        self.is_active()
+            && self.refunds == Refunds::Full
+            && self.shipped != Fulfilment::Shipped
+            && !matches!(self.shop, Shop::Edited | Shop::RefundDeleted | Shop::Cancelled | Shop::Deleted)
+    }
+
+    fn goes_on(self) -> bool {
+        self.is_active() && !self.is_refunded_early()
+    }
+
     fn was_cancelled_in_shop(self) -> bool {
         matches!(self.ours, Ours::Cancelling | Ours::CancelledByShop)
     }
@@ -300,7 +313,9 @@ impl ShopCase {
         let now = Snapshot { stage: Stage::Purchased, modified_at: Some(at(5)), ..before.clone() };
         let now = match self.shop {
             Shop::Processing => now,
-            Shop::Edited => Snapshot { order: Ok(order(3)), ..now },
+            Shop::Edited => {
+                Snapshot { order: Ok(order(3)), total: now.total.map(|(_, euro)| (30.into(), euro)), ..now }
+            }
             Shop::Paid => Snapshot { payment: Some(payment), ..now },
             Shop::RefundAdded => with_refunds([earlier, vec![refund("9", 5.into())]].concat(), now),
             Shop::RefundDeleted => with_refunds(Vec::new(), now),
