@@ -1,11 +1,9 @@
 //! A refund of an order, as the shop reports it.
 
-use rust_decimal::Decimal;
-
 use crate::body::{CurrencyCode, Instant, List, PositiveDecimal, Text, UnsignedDecimal, Violations};
 use crate::json::Json;
 use crate::money::{Currency, exact};
-use crate::order::{MAX_LINES, OrderLine};
+use crate::order::MAX_LINES;
 
 crate::body! {
     /// A refund of an order, or of a part of it.
@@ -51,11 +49,4 @@ fn check_amounts(body: &Json, violations: &mut Violations) {
     for (index, line) in body.get("items").and_then(Json::as_array).unwrap_or_default().iter().enumerate() {
         check(&format!("/items/{index}/amount"), line);
     }
-}
-
-/// The quantity of a line that these refunds name.
-#[must_use]
-pub fn refunded_of(line: &OrderLine, refunds: &[Refund]) -> Decimal {
-    let items = refunds.iter().flat_map(|refund| &refund.items);
-    items.filter(|item| line.line_id.as_ref() == Some(&item.line_id)).map(|item| item.qty).sum()
 }

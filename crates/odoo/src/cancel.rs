@@ -1,13 +1,14 @@
 //! Cancelling a sales order.
 
-use connector::erp::value;
+use connector::erp::{Outgoing, value};
 use connector::{Failure, Receipt};
 use model::json::Json;
+use model::ledger::Stop;
 use serde_json::json;
 
 use super::{SALE, Session, sale, state};
 
-/// The fields that show whether a sale can still be cancelled or changed.
+/// The fields that show whether a sale can still be cancelled.
 pub(super) const PROGRESS_FIELDS: &[&str] =
     &["name", "state", "locked", "delivery_status", "invoice_status", "invoice_ids"];
 
@@ -16,15 +17,32 @@ const SHIPPED: &str = "on its way to the customer";
 impl Session<'_> {
     /// Looks up a cancellation whose outcome is unknown, and makes the check that should have
     /// followed it.
-    pub(super) async fn find_cancel(&self, reference: &str) -> Result<Option<Receipt>, Failure> {
+    pub(super) async fn find_cancel(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        // Its credit notes may be left to do. Sending it again skips the steps that are done.
+        if has_credits(delivery) {
+            return Ok(None);
+        }
+        let reference = &delivery.reference;
         let Some(sale) = self.find(reference, PROGRESS_FIELDS).await?.filter(|sale| state(sale) == "cancel") else {
             return Ok(None);
         };
         cancelled_before(&sale).map(Some)
     }
 
+    pub(super) async fn cancel(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        let receipt = self.cancel_sale(&delivery.reference).await?;
+        if has_credits(delivery) && receipt != Receipt::NOTHING_TO_CANCEL {
+            // The sale is cancelled by now, so this is no rejection.
+            self.cancel_credit_notes(delivery).await.map_err(|failure| match failure {
+                Failure::Rejected(text) => Failure::Conflict(text),
+                other => other,
+            })?;
+        }
+        Ok(receipt)
+    }
+
     /// Odoo also cancels shipped and invoiced orders without an error, so check before and after.
-    pub(super) async fn cancel(&self, reference: &str) -> Result<Receipt, Failure> {
+    async fn cancel_sale(&self, reference: &str) -> Result<Receipt, Failure> {
         let Some(id) = self.id_of(reference).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
         let Some(sale) = self.api.read(SALE, id, PROGRESS_FIELDS).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
         let name = sale::name(&sale).unwrap_or_default();
@@ -32,7 +50,12 @@ impl Session<'_> {
             return cancelled_before(&sale);
         }
         if let Some(why) = self.too_late(&sale).await? {
-            return Err(Failure::Rejected(format!("the sale {name} is {why} in the ERP")));
+            let too_late = format!("the sale {name} is {why} in the ERP");
+            return Err(match self.stop_deliveries(id, Stop::Cancelled).await {
+                Ok(()) => Failure::Rejected(too_late),
+                Err(Failure::Rejected(text)) => Failure::Rejected(format!("{too_late}. Also, {text}")),
+                Err(failure) => failure,
+            });
         }
         let cancel = self.press_cancel(id, &name);
         if sale.get("locked").and_then(Json::as_bool) == Some(true) {
@@ -56,8 +79,8 @@ impl Session<'_> {
         }
     }
 
-    /// Why a sale, read with [`PROGRESS_FIELDS`], can no longer be cancelled or changed.
-    pub(super) async fn too_late(&self, sale: &Json) -> Result<Option<&'static str>, Failure> {
+    /// Why a sale, read with [`PROGRESS_FIELDS`], can no longer be cancelled.
+    async fn too_late(&self, sale: &Json) -> Result<Option<&'static str>, Failure> {
         if is_shipped(sale) {
             return Ok(Some(SHIPPED));
         }
@@ -71,6 +94,10 @@ impl Session<'_> {
         };
         Ok(is_invoiced.then_some("invoiced"))
     }
+}
+
+fn has_credits(delivery: &Outgoing) -> bool {
+    delivery.ledger.as_ref().is_some_and(|ledger| !ledger.balance().credited().is_zero())
 }
 
 fn is_shipped(sale: &Json) -> bool {

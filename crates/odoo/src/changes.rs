@@ -9,10 +9,10 @@ use model::time::Timestamp;
 use serde_json::{Value, json};
 
 use super::api::Reply;
+use super::converge::Warning;
 use super::external_id::ExternalId;
-use super::lines::SALE_LINE;
 use super::lookup::{ids, is_named};
-use super::{SALE, Session, is_draft, state};
+use super::{SALE, SALE_LINE, Session, is_draft, state};
 
 /// Odoo's datetime format, in UTC.
 const TIME: &str = "%Y-%m-%d %H:%M:%S";
@@ -47,8 +47,7 @@ impl Session<'_> {
     /// The fields to fetch of a delivery. The carrier exists only if delivery methods are enabled.
     async fn parcel_fields(&self) -> Result<Value, Failure> {
         let place = json!({"fields": {"usage": {}}});
-        let mut fields =
-            json!({"name": {}, "state": {}, "date_done": {}, "location_id": place, "location_dest_id": place});
+        let mut fields = json!({"name": {}, "state": {}, "note": {}, "date_done": {}, "location_id": place, "location_dest_id": place});
         let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
         if self.read_dated("stock.picking", "fields_get", &query).await?.0.get("carrier_id").is_some() {
             fields["carrier_id"] = json!({"fields": {"name": {}}});
@@ -74,7 +73,7 @@ fn changed_sale(sale: &Json, tenant: &str, line_names: &Json) -> ChangedSale {
     let parcels: Vec<Parcel> = pickings.iter().filter_map(parcel).collect();
     let with_line_id = |sold: SoldLine| {
         let name = line_names.text(&sold.id.to_string());
-        SoldLine { line_id: name.and_then(|name| ExternalId::last_part(name, &[tenant, "line", reference])), ..sold }
+        SoldLine { line_id: name.and_then(|name| ExternalId::part_after(name, &[tenant, "line", reference])), ..sold }
     };
     let is_return =
         |picking: &&Json| state(picking) == "done" && text(picking, &["location_id", "usage"]) == Some("customer");
@@ -83,7 +82,7 @@ fn changed_sale(sale: &Json, tenant: &str, line_names: &Json) -> ChangedSale {
     ChangedSale {
         reference: reference.to_owned(),
         cancelled: state(sale) == "cancel",
-        is_finished: is_finished(sale),
+        is_finished: is_finished(sale) && !is_stopped(pickings, &parcels),
         lines: records(sale, "order_line")
             .iter()
             .filter_map(|line| sold_line(line, &parcels, &ids(&returns)))
@@ -105,6 +104,12 @@ fn is_finished(sale: &Json) -> bool {
             && quantity(line, "product_uom_qty").is_some_and(|qty| !qty.is_zero())
     };
     !is_draft(sale) && has_no_open_delivery && !records(sale, "order_line").iter().any(awaits_delivery)
+}
+
+/// Whether we have cancelled a delivery to hold its goods, and staff have not shipped since.
+fn is_stopped(pickings: &[Json], parcels: &[Parcel]) -> bool {
+    let stopped = pickings.iter().filter(|picking| Warning::Stopped.is_on(picking));
+    stopped.filter_map(|picking| id(picking, &["id"])).max() > parcels.iter().map(|parcel| parcel.id).max()
 }
 
 fn is_service(line: &Json) -> bool {

@@ -1,14 +1,13 @@
-//! Confirming a quotation: after the export, when a held order is paid, and when a cancelled one is
-//! reopened.
+//! Confirming a quotation: after the export, and whenever its order may ship again.
 
-use connector::erp::sale_options::Target;
-use connector::erp::{Outgoing, value};
-use connector::{Failure, Receipt};
+use connector::Failure;
+use connector::erp::{Outgoing, Target};
 use model::json::Json;
+use model::order::Order;
 use serde_json::json;
 
 use super::sale::{self, FIELDS};
-use super::{SALE, Session, accepted, cancelled, gone, is_draft, not_visible, rejection_reason, state};
+use super::{SALE, Session, cancelled, is_draft, not_visible, rejection_reason, state};
 
 /// Attempts in which a rejected confirmation may mean that an earlier attempt confirmed the order
 /// and a read replica still shows the draft.
@@ -22,6 +21,7 @@ impl Session<'_> {
         id: i64,
         mut sale: Json,
         delivery: &Outgoing,
+        order: &Order,
         is_held: bool,
     ) -> Result<Option<String>, Failure> {
         if self.options.sales.target_of(is_held) == Target::Confirmed && is_draft(&sale) {
@@ -40,37 +40,9 @@ impl Session<'_> {
         }
         match state(&sale) {
             "cancel" => return Err(cancelled(&sale)),
-            "sale" => self.note_deliveries(id, &delivery.order()?).await?,
+            "sale" => self.note_deliveries(id, order).await?,
             _ => {}
         }
         Ok(sale::name(&sale))
-    }
-
-    /// Confirms the quotation of a held order, if this message ends the hold. A cancelled sale
-    /// stays cancelled.
-    pub(super) async fn release_hold(&self, delivery: &Outgoing) -> Result<(), Failure> {
-        if !delivery.content.releases_hold {
-            return Ok(());
-        }
-        let sale = self.find(&delivery.reference, FIELDS).await?.ok_or_else(gone)?;
-        if state(&sale) != "cancel" {
-            self.confirm(value::id(&sale, &["id"]).ok_or_else(not_visible)?, sale, delivery, false).await?;
-        }
-        Ok(())
-    }
-
-    /// Resets a cancelled sale to a quotation and confirms it, which creates a new delivery.
-    pub(super) async fn reopen(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let id = self.id_of(&delivery.reference).await?.ok_or_else(gone)?;
-        let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(gone);
-        let mut sale = read().await?;
-        if state(&sale) == "cancel" {
-            accepted(self.api.call(SALE, "action_draft", &json!({"ids": [id]})).await?, "reopen the sale")?;
-            sale = read().await?;
-            if state(&sale) == "cancel" {
-                return Err(not_visible());
-            }
-        }
-        Ok(Receipt::created(self.confirm(id, sale, delivery, delivery.content.held).await?))
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn instructions(order: &Order) -> Option<String> {
     [comment(order), shipping].into_iter().flatten().reduce(|text, more| format!("{text}\n{more}"))
 }
 
-fn shipping_method(order: &Order) -> Option<&str> {
+pub(super) fn shipping_method(order: &Order) -> Option<&str> {
     order
         .items
         .iter()

@@ -24,10 +24,10 @@ impl ExternalId {
         qualified.starts_with(&ExternalId::of(&[tenant, ""]).to_string())
     }
 
-    /// The last part of a qualified external id that begins with `parts`.
-    pub(super) fn last_part(qualified: &str, parts: &[&str]) -> Option<String> {
+    /// The next part of a qualified external id that begins with `parts`.
+    pub(super) fn part_after(qualified: &str, parts: &[&str]) -> Option<String> {
         let escaped = qualified.strip_prefix(&ExternalId::of(&[parts, &[""]].concat()).to_string())?;
-        let mut pieces = escaped.split('_');
+        let mut pieces = escaped.split(SEPARATOR).next()?.split('_');
         let mut bytes = pieces.next()?.as_bytes().to_vec();
         for piece in pieces {
             let (hex, rest) = piece.split_at_checked(2)?;
@@ -91,7 +91,8 @@ mod tests {
         #[test]
         fn external_ids_never_collide(reference in prop_oneof![".*", "[_/ .%2Fa]{0,8}"], tenant in "[_a-z5F-]{0,6}") {
             let id = ExternalId::of(&[&tenant, "order", &reference]);
-            prop_assert_eq!(ExternalId::last_part(&id.to_string(), &[&tenant, "order"]), Some(reference.clone()));
+            prop_assert_eq!(ExternalId::part_after(&id.to_string(), &[&tenant, "order"]), Some(reference.clone()));
+            prop_assert_eq!(ExternalId::part_after(&id.to_string(), &[]), Some(tenant.clone()));
             prop_assert_eq!(parts(id.name()), [tenant, "order".to_owned(), reference]);
             prop_assert!(id.name().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'));
         }

@@ -17,27 +17,24 @@ use model::money;
 use model::order::Order;
 use model::time::Timestamp;
 use rust_decimal::Decimal;
-use serde_json::json;
+use serde_json::{Value, json};
 use url::Url;
 
-mod amend;
 mod api;
 mod cancel;
 mod catalogue;
 mod changes;
 mod check;
 mod confirm;
+mod converge;
 mod customer;
 mod delivery;
 mod external_id;
-mod lines;
 mod lock;
 mod lookup;
 mod options;
 mod payment;
 mod price;
-mod refund;
-mod refunded_goods;
 mod sale;
 mod setup;
 mod stock;
@@ -51,6 +48,7 @@ use sale::{FIELDS, Mapping};
 use transient::is_transient;
 
 const SALE: &str = "sale.order";
+const SALE_LINE: &str = "sale.order.line";
 
 /// The first attempt in which a rejection is final. Odoo reports a lost race the same way.
 const FINAL_ATTEMPT: i32 = 3;
@@ -214,7 +212,21 @@ impl Session<'_> {
                 return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
             }
         }
-        self.confirm(id, sale, delivery, order.waits_for_payment()).await
+        let is_held = delivery.ledger.as_ref().map_or(order.waits_for_payment(), |ledger| ledger.stop().is_some());
+        self.confirm(id, sale, delivery, &order, is_held).await
+    }
+
+    /// Presses a button of these records. `what` completes "the ERP did not".
+    async fn press(&self, model: &str, button: &str, ids: &[i64], what: &str) -> Result<(), Failure> {
+        accepted(self.api.call(model, button, &json!({"ids": ids})).await?, what)
+    }
+
+    /// Writes values to these records, if there are any. `what` completes "the ERP did not".
+    async fn write(&self, model: &str, ids: &[i64], values: Value, what: &str) -> Result<(), Failure> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        accepted(self.api.call(model, "write", &json!({"ids": ids, "vals": values})).await?, what)
     }
 
     /// Adds the single line of `rounding` to a sales order or credit note. Its external id makes a
@@ -247,7 +259,7 @@ impl Session<'_> {
         let (parent, line) = if model == SALE {
             ("order_id/.id", rows.concat())
         } else {
-            ("move_id/.id", refund::of_credit_note(rows.concat()))
+            ("move_id/.id", converge::of_credit_note(rows.concat()))
         };
         let row = [vec![("id", own.to_string()), (parent, id.to_string())], as_own_row(line)].concat();
         match self.api.load(&format!("{model}.line"), &[row]).await? {
@@ -268,12 +280,12 @@ fn accepted(reply: Reply, what: &str) -> Result<(), Failure> {
     match reply {
         Reply::Done(_) => Ok(()),
         Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
-        Reply::Rejected(text) => Err(Failure::Rejected(format!("the ERP did not {what}: {text}"))),
+        Reply::Rejected(text) => Err(Failure::Rejected(format!("the ERP did not {what} (it says: {text})"))),
     }
 }
 
 /// A decimal as a JSON number, which `write` needs where an import takes text.
-fn number(decimal: &impl ToString) -> serde_json::Value {
+fn number(decimal: &impl ToString) -> Value {
     serde_json::from_str(&decimal.to_string()).expect("a decimal is a JSON number")
 }
 
@@ -403,7 +415,7 @@ impl Gateway for Odoo {
             }
             MessageType::PaymentReceived => session.find_payment(delivery).await,
             MessageType::RefundCreated => session.find_refund(delivery).await,
-            MessageType::OrderCancelled => session.find_cancel(&delivery.reference).await,
+            MessageType::OrderCancelled => session.find_cancel(delivery).await,
             // Sending them again skips the steps that are done.
             MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
         }
@@ -413,16 +425,16 @@ impl Gateway for Odoo {
         let session = self.session(delivery.now);
         match delivery.message_type {
             MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
-            MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
-            MessageType::OrderReopened => session.reopen(delivery).await,
-            MessageType::OrderAmended => session.amend(delivery).await,
-            MessageType::RefundWithdrawn => session.withdraw_refund(delivery).await,
+            MessageType::OrderCancelled => session.cancel(delivery).await,
+            MessageType::OrderReopened
+            | MessageType::OrderAmended
+            | MessageType::RefundCreated
+            | MessageType::RefundWithdrawn => session.converge(delivery).await,
             MessageType::PaymentReceived => {
                 // Before the payment, so that finding the payment proves both.
                 session.release_hold(delivery).await?;
                 session.pay(delivery).await
             }
-            MessageType::RefundCreated => session.refund(delivery).await,
         }
     }
 

@@ -3,9 +3,8 @@
 
 use connector::Failure;
 use model::json::Json;
-use serde_json::json;
 
-use super::{SALE, Session, accepted, state};
+use super::{SALE, Session, state};
 
 /// The group that every user has while the setting is on.
 const LOCKS_SALES: &str = "sale.group_auto_done_setting";
@@ -19,16 +18,15 @@ impl Session<'_> {
     ) -> Result<T, Failure> {
         let read =
             async || Ok::<_, Failure>(self.api.read(SALE, id, &["state", "locked"]).await?.unwrap_or(Json::Null));
-        let press = async |action, what| accepted(self.api.call(SALE, action, &json!({"ids": [id]})).await?, what);
         let was_locked = read().await?.get("locked").and_then(Json::as_bool) == Some(true);
         if was_locked {
-            press("action_unlock", "unlock the sale").await?;
+            self.press(SALE, "action_unlock", &[id], "unlock the sale").await?;
         }
         let result = change.await;
         let lock = async {
             // An earlier attempt may have unlocked it, which only the setting reveals.
             if state(&read().await?) == "sale" && (was_locked || self.has_group(LOCKS_SALES).await? == Some(true)) {
-                press("action_lock", "lock the sale again").await?;
+                self.press(SALE, "action_lock", &[id], "lock the sale again").await?;
             }
             Ok::<(), Failure>(())
         };

@@ -70,6 +70,12 @@ impl Session<'_> {
         ExternalId::of(&[self.tenant, "order", reference])
     }
 
+    /// The external id of the sale's line for a `lineId`. By it the line is found even after its
+    /// product was archived or renamed, or staff have rearranged the lines.
+    pub(super) fn line_id(&self, reference: &str, line_id: &str) -> ExternalId {
+        ExternalId::of(&[self.tenant, "line", reference, line_id])
+    }
+
     pub(super) async fn lookup_sale(&self, reference: &str) -> Result<Found, Failure> {
         let found = self.lookup(SALE, &self.external_id(reference), json!([["origin", "=", reference]])).await?;
         if matches!(found, Found::Hidden) {

@@ -98,12 +98,17 @@ impl Mapping<'_> {
 
     /// One row per order line, in order.
     pub(super) fn lines(&self) -> Result<Vec<Row>, Failure> {
+        each_line(self.order, self.line_mapper()?)
+    }
+
+    /// The function that maps one of the order's lines.
+    pub(super) fn line_mapper(&self) -> Result<impl Fn(&OrderLine) -> Result<Row, Failure>, Failure> {
         let own_taxes = leaves_taxes_to_the_erp(self.order)?;
         // An empty cell means a price of 0, so either all lines have a price or none has.
         let has_price = |line: &OrderLine| [line.unit_price, line.total].iter().any(Option::is_some);
         let priced = self.order.items.iter().any(|line| has_price(line) || line.parent_line_id.is_some());
         let taxes = tax::TaxResolver::new(self.order, &self.catalogue.taxes, &self.options.sales.taxes);
-        each_line(self.order, |line| self.line(line, (!own_taxes).then_some(&taxes), priced))
+        Ok(move |line: &OrderLine| self.line(line, (!own_taxes).then_some(&taxes), priced))
     }
 
     /// Maps one line, destructured exhaustively. Without `resolver` it gets Odoo's default taxes.
@@ -149,7 +154,7 @@ impl Mapping<'_> {
         Ok(row)
     }
 
-    pub(super) fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
+    fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
         let Some(code) = self.options.sales.skus.code_of(line) else {
             let kind = line.kind.as_str();
             let option = format!("map such lines at the desk, or set --{}-sku", kind.replace('_', "-"));

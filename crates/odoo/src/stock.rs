@@ -15,9 +15,8 @@ use serde_json::{Value, json};
 
 use super::api::records;
 use super::external_id::ExternalId;
-use super::lines::SALE_LINE;
 use super::lookup::ids;
-use super::{SALE, Session, linked_id};
+use super::{SALE, SALE_LINE, Session, linked_id};
 
 /// The records in one request.
 const PAGE: usize = 500;

@@ -53,58 +53,6 @@ impl Tenant<'_> {
         self.deliver().await;
         assert_eq!(self.proxy.faults(), faults + 1, "{request}");
     }
-
-    /// Calls a method of the newest record of a model.
-    fn press(&self, model: &str, method: &str) {
-        self.odoo.staff(&format!("{model}/{method}"), &json!({"ids": [self.odoo.id(&model.replace('.', "_"))]}));
-    }
-
-    fn create(&self, model: &str, values: &Value) -> Value {
-        self.odoo.staff(&format!("{model}/create"), &json!({"vals_list": [values]}))[0].take()
-    }
-
-    /// Turns on *Lock Confirmed Sales*.
-    fn lock_sales(&self) {
-        let group = |name: &str| {
-            self.odoo.lines("res_id", &format!("ir_model_data WHERE model = 'res.groups' AND name = '{name}'"))
-        };
-        let [users, locks] =
-            ["group_user", "group_auto_done_setting"].map(|name| group(name)[0].parse::<i64>().expect("an id"));
-        self.odoo.staff("res.groups/write", &json!({"ids": [users], "vals": {"implied_ids": [[4, locks]]}}));
-    }
-
-    /// The newest sale's state and total, and then each quantity that its warehouse has yet to
-    /// ship.
-    fn sale(&self) -> String {
-        let id = self.odoo.id("sale_order");
-        let sale = self.odoo.lines(
-            "state, CASE WHEN locked THEN 'locked' END, round(amount_total, 2)",
-            &format!("sale_order WHERE id = {id}"),
-        );
-        let open = format!(
-            "stock_move WHERE state NOT IN ('done', 'cancel') AND picking_id IN (SELECT id FROM stock_picking WHERE sale_id = {id})"
-        );
-        [sale, self.odoo.lines("round(product_uom_qty)", &open)].concat().join(" ")
-    }
-
-    /// Invoices the newest sale, and returns the totals of all its invoices and credit notes.
-    fn invoice(&self) -> Vec<String> {
-        let sale = self.odoo.id("sale_order");
-        self.create("sale.advance.payment.inv", &json!({"sale_order_ids": [sale]}));
-        self.press("sale.advance.payment.inv", "create_invoices");
-        let of_sale = format!(
-            "account_move WHERE state <> 'cancel' AND invoice_origin = (SELECT name FROM sale_order WHERE id = {sale})"
-        );
-        self.odoo.lines("move_type, round(amount_total, 2)", &of_sale)
-    }
-
-    /// Returns all of the newest transfer, which is a replacement if that was a return.
-    fn reverse_transfer(&self, number: &str, tracking_number: &str) {
-        let picking = self.odoo.id("stock_picking");
-        self.create("stock.return.picking", &json!({"picking_id": picking}));
-        self.press("stock.return.picking", "action_create_returns_all");
-        self.ship(number, 1, tracking_number);
-    }
 }
 
 on_postgres! {
@@ -145,7 +93,7 @@ on_postgres! {
         tenant.press("sale.order", "action_cancel");
         assert_eq!((tenant.poll().await, issues(&world)), (None, vec![json!("paid_not_refunded")]));
         tenant.press("sale.order", "action_draft");
-        assert_eq!((tenant.poll().await, issues(&world)), (None, vec![json!("paid_not_refunded"), json!("reopened_in_erp")]));
+        assert_eq!((tenant.poll().await, issues(&world)), (None, vec![json!("reopened_in_erp")]));
         reopen("action_confirm").await;
         assert_eq!((tenant.poll().await, issues(&world), tenant.sale()), (None, Vec::new(), "sale locked 23.80 2".to_owned()));
     }
@@ -165,7 +113,8 @@ on_postgres! {
         assert_eq!((notes("The order was changed"), tenant.odoo.database.count("stock_picking WHERE note LIKE '%Back door%'")), (1, 1));
         tenant.reconcile();
 
-        tenant.ship("1", 1, "JD1");
+        tenant.ship("1", 3, "JD1");
+        tenant.ship("1", 1, "JD2");
         tenant.submit::<AmendOrder>(&order_id, &order("1", &lines, "Trier")).await;
         tenant.proxy.lose_response_to("message_post");
         tenant.relay.drain(&world).await;
@@ -203,7 +152,7 @@ on_postgres! {
         tenant.deliver_losing("button_cancel").await;
         assert_eq!(tenant.sale(), "sale 23.80 2");
         tenant.ship("refunded-first", 2, "JD1");
-        assert_eq!(tenant.invoice(), ["out_refund 11.90", "out_invoice 35.70"]);
+        assert_eq!(tenant.close_books(), "-11.90 35.70");
 
         // One of the two refunded pieces has left, and the invoice is written.
         let order_id = tenant.sell("invoiced-first", &mugs).await;
@@ -224,19 +173,26 @@ on_postgres! {
         tenant.reconcile();
         assert_eq!(["refunded-first", "invoiced-first"].map(|number| fulfilment(&world, number)), ["shipped", "shipped"]);
 
-        // The cancelled sale has a credit note, but no invoice that the next one could reverse.
+        // The cancelled sale has no invoice that a credit note could reverse.
         tenant.refund_pieces(&order_id, "5", 2, "account.move/load").await;
-        assert_eq!(tenant.odoo.database.count("account_move WHERE narration::text LIKE '%do not post%'"), 1);
+        assert_eq!(tenant.documents(), "");
     }
 
-    async fn the_withdrawal_of_a_refund_does_not_undo_an_edit_in_silence(world: World) {
+    async fn the_withdrawal_of_a_refund_does_not_undo_an_edit(world: World) {
         let tenant = Tenant::of(&world);
         let order_id = tenant.sell("1", &[line("a", "MUG-01", 3)]).await;
         tenant.refund_pieces(&order_id, "1", 1, "account.move/load").await;
         tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         tenant.submit::<AmendOrder>(&order_id, &order("1", &[line("a", "MUG-01", 2)], "Bonn")).await;
         tenant.relay.drain(&world).await;
-        assert_eq!((tenant.sale(), issues(&world)), ("sale 35.70 3".to_owned(), vec![json!("change_rejected")]));
+        assert_eq!((tenant.sale(), issues(&world)), ("sale 23.80 2".to_owned(), Vec::new()));
+
+        // A refund that is deleted before it is sent is never booked.
+        let refund = json!({"orderId": order_id, "externalRefundId": "2", "amount": "5", "currency": "EUR"});
+        tenant.shop.post("/v1/refunds", "2", &refund).await.expect(201);
+        tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
+        tenant.relay.drain(&world).await;
+        assert_eq!(tenant.odoo.lines("state", "account_move"), ["cancel"]);
     }
 
     async fn fulfilment_follows_the_deliveries(world: World) {
@@ -271,10 +227,10 @@ on_postgres! {
 
         tenant.sell("replaced", &[line("a", "MUG-01", 1)]).await;
         tenant.ship("replaced", 1, "JD2");
-        tenant.reverse_transfer("replaced", "BACK");
+        tenant.reverse_transfer(1, "BACK");
         assert_eq!(state("replaced").await, is("shipped", &["goods_returned"]));
-        tenant.reverse_transfer("replaced", "AGAIN");
-        assert_eq!(state("replaced").await, is("shipped", &["goods_returned"]));
+        tenant.reverse_transfer(1, "AGAIN");
+        assert_eq!(state("replaced").await, is("shipped", &[]));
         assert_eq!(["BACK", "AGAIN"].map(|number| world.count(&format!("shipments WHERE document LIKE '%{number}%'"))), [0, 1]);
     }
 }

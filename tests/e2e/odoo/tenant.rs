@@ -105,7 +105,11 @@ impl<'a> Tenant<'a> {
     /// The warehouse ships so many pieces of a sale. Odoo makes a backorder of the rest.
     pub fn ship(&self, number: &str, qty: u32, tracking_number: &str) {
         let sale = self.odoo.id(&format!("sale_order WHERE origin = 'web/{number}'"));
-        let picking = self.odoo.id(&format!("stock_picking WHERE sale_id = {sale}"));
+        self.validate(self.odoo.id(&format!("stock_picking WHERE sale_id = {sale}")), qty, tracking_number);
+    }
+
+    /// The warehouse validates a transfer with so many pieces of each line.
+    pub fn validate(&self, picking: i64, qty: u32, tracking_number: &str) {
         let goods = self
             .odoo
             .staff("stock.move/search", &json!({"domain": [["picking_id", "=", picking], ["state", "!=", "cancel"]]}));

@@ -225,6 +225,13 @@ impl Odoo {
                 let id = sent["ids"][0].clone();
                 Ok(self.credit_notes.iter().filter(|note| note["id"] == id).cloned().collect())
             }
+            "button_cancel" => {
+                let ids = sent["ids"].as_array().expect("a button has records");
+                for note in self.credit_notes.iter_mut().filter(|note| ids.contains(&note["id"])) {
+                    note["state"] = json!("cancel");
+                }
+                Ok(Value::Null)
+            }
             "read" if self.replica.is_some() => Ok(json!([self.replica])),
             "read" => Ok(self.order(sent).map_or(json!([]), |order| json!([order]))),
             "action_confirm" | "action_cancel" => self.press(method, sent),
@@ -277,6 +284,7 @@ impl Odoo {
             }
             ("origin", wanted) => row["sent"][0]["origin"] == *wanted,
             ("ref", any) => any.as_array().is_some_and(|any| any.contains(&row["sent"][0]["ref"])),
+            ("invoice_origin", name) => row["sent"][0]["invoice_origin"] == *name,
             ("res_id", id) => row["res_id"] == *id,
             ("memo", start) => text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%')),
             ("body", part) => text(&row["body"]).contains(text(part)),

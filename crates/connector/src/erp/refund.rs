@@ -23,8 +23,6 @@ pub struct CreditNote {
     pub refund_id: String,
     /// The refund, as far as it is a credit.
     pub refund: Refund,
-    /// The order's other refunds.
-    pub earlier: Vec<Refund>,
     /// What is credited. A line that the refund names keeps its `lineId`, and has the quantity
     /// returned, or 1 if only money is.
     pub order: Order,
@@ -44,7 +42,7 @@ pub fn read(delivery: &Outgoing) -> Result<CreditNote, Failure> {
     let refund_id = content.refund_id.clone().ok_or_else(unreadable)?;
     let earlier = content.earlier_refunds.clone().ok_or_else(unreadable)?;
     let order = credited_order(&refund, &earlier, &delivery.order()?)?;
-    Ok(CreditNote { refund_id, refund, earlier, order })
+    Ok(CreditNote { refund_id, refund, order })
 }
 
 /// The line total including tax.
@@ -53,7 +51,8 @@ fn gross(line: &OrderLine, order: &Order) -> Option<Decimal> {
     amount(line)?.checked_add(on_top)
 }
 
-fn credited_order(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Order, Failure> {
+/// What a refund credits of an order with restated taxes, after the `earlier` credits.
+pub fn credited_order(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Order, Failure> {
     if leaves_taxes_to_the_erp(order)? {
         let text = "the order has no tax data, so the refund's tax is unknown; create the credit note in the ERP";
         return Err(Failure::Conflict(text.to_owned()));

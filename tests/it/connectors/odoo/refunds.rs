@@ -55,7 +55,7 @@ async fn refund_creates_one_credit_note_despite_lost_responses() {
     assert_eq!(orders(&odoo)[0]["invoice_status"], "no", "the sale is left alone");
     odoo.with(|odoo| odoo.orders[0]["state"] = json!("cancel"));
     gateway.send(&refund("web/1", &order(), &back("ref_4", "10", &json!([])))).await.expect("it is taken");
-    assert!(odoo.with(|odoo| odoo.credit_notes[3]["sent"][0]["narration"].to_string().contains("do not post")));
+    assert_eq!(odoo.with(|odoo| odoo.credit_notes[3]["state"].clone()), "cancel", "there is no invoice to credit");
 }
 
 #[actix_web::test]

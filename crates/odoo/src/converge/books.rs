@@ -1,0 +1,201 @@
+//! The invoices and credit notes of a sale, whoever has made them.
+
+use connector::Failure;
+use connector::erp::value;
+use model::json::Json;
+use model::ledger::RefundEntry;
+use model::refund::RefundedLine;
+use rust_decimal::Decimal;
+use serde_json::json;
+
+use super::Goal;
+use super::snapshot::{Price, Sale, figure, id_list};
+use crate::external_id::ExternalId;
+use crate::lookup::ids;
+use crate::{Session, linked_id, state};
+
+/// The model of invoices and credit notes.
+pub(super) const DOCUMENT: &str = "account.move";
+
+const FIELDS: &[&str] = &["name", "state", "move_type", "amount_total", "partner_id", "reversed_entry_id"];
+
+const ROW_FIELDS: &[&str] =
+    &["move_id", "sale_line_ids", "quantity", "price_unit", "discount", "tax_ids", "price_total"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Invoice,
+    /// An invoice that takes a credit note back.
+    Reversal,
+    /// Our credit note for the refund with this id.
+    Refund(String),
+    /// Our credit note for what was invoiced, and then edited.
+    Correction,
+    /// A credit note by staff.
+    Manual,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Status {
+    Draft,
+    /// The draft for a refund that is deleted, or whose credit an edit has changed.
+    Outdated,
+    Posted,
+    Cancelled,
+}
+
+pub(super) struct Document {
+    pub(super) id: i64,
+    /// A draft has none yet.
+    pub(super) number: Option<String>,
+    pub(super) kind: Kind,
+    pub(super) status: Status,
+    pub(super) partner: Option<i64>,
+    pub(super) total: Decimal,
+    pub(super) rows: Vec<DocumentRow>,
+}
+
+pub(super) struct DocumentRow {
+    /// The sale's lines whose invoiced quantity it changes.
+    pub(super) sale_lines: Vec<i64>,
+    pub(super) qty: Decimal,
+    pub(super) price: Price,
+    /// Including tax.
+    pub(super) total: Decimal,
+}
+
+impl Document {
+    /// Whether it is posted, or is to be.
+    pub(super) fn counts(&self) -> bool {
+        matches!(self.status, Status::Draft | Status::Posted)
+    }
+
+    pub(super) fn is_of(&self, entry: &RefundEntry) -> bool {
+        matches!(&self.kind, Kind::Refund(id) if entry.id.as_ref() == Some(id))
+    }
+
+    /// 1 if it charges the customer, and -1 if it credits.
+    pub(super) fn sign(&self) -> Decimal {
+        if matches!(self.kind, Kind::Invoice | Kind::Reversal) { Decimal::ONE } else { Decimal::NEGATIVE_ONE }
+    }
+
+    pub(super) fn rows_of(&self, sale_line: i64) -> impl Iterator<Item = &DocumentRow> {
+        self.rows.iter().filter(move |row| row.sale_lines.contains(&sale_line))
+    }
+
+    pub(super) fn qty_of(&self, sale_line: i64) -> Decimal {
+        self.rows_of(sale_line).map(|row| row.qty).sum()
+    }
+}
+
+/// A sale's documents, oldest first.
+#[derive(Default)]
+pub(super) struct Books(pub(super) Vec<Document>);
+
+impl Books {
+    pub(super) fn counted(&self) -> impl Iterator<Item = &Document> {
+        self.0.iter().filter(|document| document.counts())
+    }
+
+    pub(super) fn invoices(&self) -> impl Iterator<Item = &Document> {
+        self.counted().filter(|document| document.kind == Kind::Invoice)
+    }
+
+    pub(super) fn note_of(&self, entry: &RefundEntry) -> Option<&Document> {
+        self.counted().find(|document| document.is_of(entry))
+    }
+
+    /// The quantity of a line that Odoo counts as invoiced.
+    pub(super) fn invoiced(&self, sale_line: i64) -> Decimal {
+        self.counted().map(|document| document.sign() * document.qty_of(sale_line)).sum()
+    }
+}
+
+impl Session<'_> {
+    /// The external id of a refund's credit note. Once an edit has changed the credit, the id also
+    /// names its figures, so that the replacement is made once as well.
+    pub(super) fn credit_note_id(&self, entry: &RefundEntry) -> ExternalId {
+        let refund_id = entry.id.as_deref().unwrap_or_default();
+        let pieces = |items: &[RefundedLine]| items.iter().map(|item| item.qty).sum::<Decimal>().normalize();
+        if entry.split.repaid.is_zero() && pieces(&entry.split.items) == pieces(&entry.refund.items) {
+            return ExternalId::of(&[self.tenant, "refund", refund_id]);
+        }
+        let figures = format!("{} {}", entry.credited().normalize(), pieces(&entry.split.items));
+        ExternalId::of(&[self.tenant, "refund", refund_id, &figures])
+    }
+
+    /// Sales users may read these documents, so this needs no accounting right.
+    pub(super) async fn read_books(&self, goal: &Goal<'_>, sale: &Sale) -> Result<Books, Failure> {
+        let domain = json!([
+            ["move_type", "in", ["out_invoice", "out_refund"]],
+            "|",
+            "|",
+            ["id", "in", id_list(&sale.record, "invoice_ids")],
+            ["invoice_origin", "=", sale.name()],
+            ["reversed_entry_id.invoice_origin", "=", sale.name()],
+        ]);
+        let records = self.api.search(DOCUMENT, domain, FIELDS).await?;
+        if records.is_empty() {
+            return Ok(Books::default());
+        }
+        let names = self.names_of(DOCUMENT, &ids(&records)).await?;
+        let domain = json!([["move_id", "in", ids(&records)], ["display_type", "=", "product"]]);
+        let rows = self.api.search("account.move.line", domain, ROW_FIELDS).await?;
+        let document = |record: &Json| {
+            let id = value::id(record, &["id"])?;
+            let name = names.text(&id.to_string()).unwrap_or_default();
+            let kind = self.kind(record, name);
+            Some(Document {
+                id,
+                number: number_of(record),
+                status: self.status(goal, record, &kind, name)?,
+                kind,
+                partner: linked_id(record, "partner_id"),
+                total: figure(record, "amount_total"),
+                rows: rows.iter().filter(|row| linked_id(row, "move_id") == Some(id)).map(document_row).collect(),
+            })
+        };
+        let mut documents: Vec<Document> = records.iter().filter_map(document).collect();
+        documents.sort_by_key(|document| document.id);
+        Ok(Books(documents))
+    }
+
+    fn kind(&self, record: &Json, external_id: &str) -> Kind {
+        if record.text("move_type") == Some("out_invoice") {
+            return if linked_id(record, "reversed_entry_id").is_some() { Kind::Reversal } else { Kind::Invoice };
+        }
+        match ExternalId::part_after(external_id, &[self.tenant, "refund"]) {
+            Some(refund_id) => Kind::Refund(refund_id),
+            None if ExternalId::is_of_tenant(external_id, self.tenant) => Kind::Correction,
+            None => Kind::Manual,
+        }
+    }
+
+    /// `None` for the draft of a refund that neither the ledger nor the message knows. Only the
+    /// refund's own withdrawal cancels that, because a restore may have lost the refund.
+    fn status(&self, goal: &Goal<'_>, record: &Json, kind: &Kind, external_id: &str) -> Option<Status> {
+        match (state(record), kind) {
+            ("draft", Kind::Refund(refund_id)) => match goal.ledger.refund(refund_id) {
+                Some(entry) if self.credit_note_id(entry).to_string() == external_id => Some(Status::Draft),
+                Some(_) => Some(Status::Outdated),
+                None => (goal.refund_id() == Some(refund_id)).then_some(Status::Outdated),
+            },
+            ("draft", _) => Some(Status::Draft),
+            ("cancel", _) => Some(Status::Cancelled),
+            _ => Some(Status::Posted),
+        }
+    }
+}
+
+pub(super) fn number_of(document: &Json) -> Option<String> {
+    document.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned)
+}
+
+fn document_row(row: &Json) -> DocumentRow {
+    DocumentRow {
+        sale_lines: id_list(row, "sale_line_ids"),
+        qty: figure(row, "quantity"),
+        price: Price::of(row),
+        total: figure(row, "price_total"),
+    }
+}

@@ -1,0 +1,188 @@
+//! Pairs the sale's lines with the order's, and decides their quantities.
+//!
+//! Credited goods that the customer does not have are *taken off* their line. That alone would also
+//! take them off the invoice, and with the credit note they would be credited twice. So the credit
+//! note's row is linked to the line. Odoo counts it as a negative invoiced quantity, and the
+//! documents add up whenever they are made, and under either invoicing policy.
+
+use std::collections::HashMap;
+
+use connector::Failure;
+use connector::erp::MessageType;
+use model::ledger::{Goods, RefundEntry};
+use model::order::{LineKind, Order, OrderLine};
+use model::refund::RefundedLine;
+use rust_decimal::Decimal;
+
+use super::Goal;
+use super::books::Books;
+use super::snapshot::{Origin, Sale, SaleLine};
+use crate::Session;
+use crate::catalogue::{self, Catalogue, Product, Units};
+use crate::options::Options;
+use crate::sale::Mapping;
+
+/// A line of the sale with what the ledger says of it. Quantities are in Odoo's unit.
+pub(super) struct Position<'a> {
+    pub(super) sold: &'a SaleLine,
+    /// `None` if the order does not have it, or no longer.
+    pub(super) line: Option<&'a OrderLine>,
+    /// Whether this message may change it.
+    pub(super) is_followed: bool,
+    pub(super) ordered: Decimal,
+    goal: &'a Goal<'a>,
+    books: &'a Books,
+}
+
+impl Position<'_> {
+    fn qty_in<'i>(&self, items: impl IntoIterator<Item = &'i RefundedLine>) -> Decimal {
+        let Some(line) = self.line.filter(|line| line.kind == LineKind::Product) else { return Decimal::ZERO };
+        let own = items.into_iter().filter(|item| line.line_id.as_ref() == Some(&item.line_id));
+        self.converted(line, own.map(|item| item.qty).sum())
+    }
+
+    fn converted(&self, line: &OrderLine, qty: Decimal) -> Decimal {
+        (qty * self.ordered / line.qty).round_dp(6)
+    }
+
+    /// The quantity that a refund's credit note links to this line, or could once it is made. Goods
+    /// that are refunded for nothing get no row, and what was booked by hand is not linked.
+    pub(super) fn linkable(&self, entry: &RefundEntry) -> Decimal {
+        // Free goods cannot be credited twice.
+        if self.sold.price.unit.is_zero() {
+            return self.qty_in(&entry.split.items);
+        }
+        let qty = self.qty_in(entry.split.items.iter().filter(|item| item.amount != Some(Decimal::ZERO)));
+        match self.books.note_of(entry) {
+            Some(note) => qty.min(note.qty_of(self.sold.id)),
+            None if entry.id.is_some() => qty,
+            None => Decimal::ZERO,
+        }
+    }
+
+    pub(super) fn taken_off(&self) -> Decimal {
+        let linkable: Decimal = self.goal.ledger.refunds.iter().map(|entry| self.linkable(entry)).sum();
+        linkable.min(self.ordered - self.sold.kept()).max(Decimal::ZERO)
+    }
+
+    /// The quantity that the line is to have, and that Odoo invoices by.
+    pub(super) fn quantity(&self) -> Decimal {
+        let wanted = (self.ordered - self.taken_off()).max(self.sold.kept());
+        // Staff may have lowered the line for a refund that they have booked by hand.
+        let by_hand = self.goal.ledger.refunds.iter().filter(|entry| entry.id.is_none());
+        let is_explained = wanted - self.sold.qty <= self.qty_in(by_hand.flat_map(|entry| &entry.split.items));
+        if !self.is_followed {
+            self.sold.qty
+        } else if is_explained || self.goal.is(MessageType::RefundCreated) {
+            wanted.min(self.sold.qty)
+        } else {
+            wanted
+        }
+    }
+
+    /// The quantity that the open deliveries are to hold. What staff have decided not to ship stays
+    /// off them, unless the sale `resumes` after a stop or a cancellation.
+    pub(super) fn open(&self, resumes: bool) -> Decimal {
+        let Some(stock) = self.sold.stock else { return Decimal::ZERO };
+        let quantity = self.quantity();
+        let credited_returns = |line| self.converted(line, self.goal.ledger.goods_of(line).credited_returns);
+        let goods = Goods {
+            ordered: self.ordered.max(quantity + self.taken_off()),
+            credited: self.qty_in(self.goal.ledger.refunds.iter().flat_map(|entry| &entry.split.items)),
+            credited_returns: self.line.map(credited_returns).unwrap_or_default(),
+            shipped: stock.shipped,
+            returned: stock.shipped - stock.kept + stock.returning,
+        };
+        let given_up = if stock.is_closed && !resumes { self.sold.qty - stock.shipped } else { Decimal::ZERO };
+        (goods.open().min(quantity - goods.kept()) - given_up.max(Decimal::ZERO)).max(Decimal::ZERO)
+    }
+
+    /// What Odoo will invoice for a quantity of the line, including tax.
+    pub(super) fn value(&self, qty: Decimal) -> Decimal {
+        let ordered = |line: &OrderLine| self.goal.order.price_of(line, (qty * line.qty).checked_div(self.ordered)?);
+        // A removed line has no total any more, so take the tax from one of its documents.
+        let as_booked = || {
+            let row = self.books.counted().flat_map(|document| document.rows_of(self.sold.id)).next()?;
+            Some(row.total.checked_div(row.qty * row.price.discounted())? * self.sold.price.discounted() * qty)
+        };
+        self.line.and_then(ordered).or_else(as_booked).unwrap_or_default()
+    }
+}
+
+/// The master data to map an order, in which each line keeps the product that it was sold with.
+pub(super) struct MasterData {
+    products: HashMap<String, Vec<Product>>,
+    units: Units,
+    catalogue: Catalogue,
+}
+
+impl MasterData {
+    pub(super) fn mapping<'a>(&'a self, order: &'a Order, options: &'a Options) -> Mapping<'a> {
+        Mapping { order, products: &self.products, units: &self.units, catalogue: &self.catalogue, options }
+    }
+}
+
+impl Session<'_> {
+    /// The sale's line for each of the order's. Those without an external id are matched by product
+    /// code and occurrence, or by name if the code has changed.
+    pub(super) fn pair<'s>(&self, order: &Order, sale: &'s Sale) -> Vec<Option<&'s SaleLine>> {
+        let mut unnamed: Vec<&SaleLine> = sale.lines.iter().filter(|sold| sold.origin == Origin::Unknown).collect();
+        let codes: Vec<&str> = order.items.iter().filter_map(|line| self.options.sales.skus.code_of(line)).collect();
+        let sold = |line: &OrderLine| {
+            let origin = line.line_id.clone().map(Origin::Line);
+            sale.lines.iter().find(|sold| Some(&sold.origin) == origin.as_ref()).or_else(|| {
+                let code = self.options.sales.skus.code_of(line);
+                let by_code = unnamed.iter().position(|sold| code.is_some_and(|code| sold.has_code(code)));
+                let is_ordered = |sold: &SaleLine| codes.iter().any(|code| sold.has_code(code));
+                let name = line.name.as_deref().or(line.sku.as_deref());
+                let by_name = || unnamed.iter().position(|sold| Some(sold.title()) == name && !is_ordered(sold));
+                by_code.or_else(by_name).map(|place| unnamed.remove(place))
+            })
+        };
+        order.items.iter().map(sold).collect()
+    }
+
+    /// Whether a line now sells something else. Another code alone is a renamed product.
+    pub(super) fn is_other_product(&self, line: &OrderLine, sold: &SaleLine) -> bool {
+        let has_other_code = self.options.sales.skus.code_of(line).is_some_and(|code| !sold.has_code(code));
+        let has_other_name = line.name.as_ref().or(line.sku.as_ref()).is_some_and(|name| !sold.text.contains(name));
+        line.kind == LineKind::Product && has_other_code && has_other_name
+    }
+
+    /// `order` is the goal's, or a credit note for it.
+    pub(super) async fn master_data(&self, goal: &Goal<'_>, sale: &Sale, order: &Order) -> Result<MasterData, Failure> {
+        let mut products = catalogue::products(&self.api, order, self.options).await?;
+        for (line, sold) in goal.order.items.iter().zip(self.pair(&goal.order, sale)) {
+            if let Some((code, sold)) = self.options.sales.skus.code_of(line).zip(sold) {
+                products.insert(code.to_owned(), vec![sold.product.clone()]);
+            }
+        }
+        let units = Units::fetch(&self.api, order, &products, self.options).await?;
+        Ok(MasterData { products, units, catalogue: Catalogue::fetch(&self.api).await? })
+    }
+
+    /// A position for each line of the sale.
+    pub(super) async fn positions<'a>(&self, goal: &'a Goal<'a>, sale: &'a Sale) -> Result<Vec<Position<'a>>, Failure> {
+        let products = sale.lines.iter().map(|sold| (sold.id.to_string(), vec![sold.product.clone()])).collect();
+        let units = Units::fetch(&self.api, &goal.order, &products, self.options).await?;
+        let paired = self.pair(&goal.order, sale);
+        let paired_before = goal.previous.as_ref().map(|previous| self.pair(previous, sale)).unwrap_or_default();
+        let position = |sold: &'a SaleLine| {
+            let is_it = |other: &Option<&SaleLine>| other.is_some_and(|other| other.id == sold.id);
+            let line = paired.iter().position(is_it).map(|place| &goal.order.items[place]);
+            let ordered = match line {
+                Some(line) => units.quantity(line.qty, &line.unit, &sold.product).ok(),
+                None if matches!(sold.origin, Origin::Line(_)) || paired_before.iter().any(is_it) => {
+                    Some(Decimal::ZERO)
+                }
+                None => None,
+            };
+            let books = &sale.books;
+            let position =
+                Position { sold, line, is_followed: false, ordered: ordered.unwrap_or(sold.qty), goal, books };
+            let named = position.qty_in(goal.delivery.content.refund.iter().flat_map(|refund| &refund.items));
+            Position { is_followed: ordered.is_some() && (goal.covers_all_lines() || !named.is_zero()), ..position }
+        };
+        Ok(sale.lines.iter().map(position).collect())
+    }
+}

@@ -1,0 +1,83 @@
+//! What Odoo's staff do with the newest sale, and what they see of it.
+
+use serde_json::{Value, json};
+
+use super::tenant::Tenant;
+
+/// SQL for the invoices and credit notes of the newest sale.
+const DOCUMENTS: &str = "account_move WHERE state <> 'cancel' AND invoice_origin = (SELECT max(name) FROM sale_order)";
+
+impl Tenant<'_> {
+    /// Calls a method of the newest record of a model.
+    pub fn press(&self, model: &str, method: &str) {
+        self.odoo.staff(&format!("{model}/{method}"), &json!({"ids": [self.odoo.id(&model.replace('.', "_"))]}));
+    }
+
+    pub fn create(&self, model: &str, values: &Value) -> Value {
+        self.odoo.staff(&format!("{model}/create"), &json!({"vals_list": [values]}))[0].take()
+    }
+
+    /// Turns on *Lock Confirmed Sales*.
+    pub fn lock_sales(&self) {
+        let group = |name: &str| {
+            self.odoo.lines("res_id", &format!("ir_model_data WHERE model = 'res.groups' AND name = '{name}'"))
+        };
+        let [users, locks] =
+            ["group_user", "group_auto_done_setting"].map(|name| group(name)[0].parse::<i64>().expect("an id"));
+        self.odoo.staff("res.groups/write", &json!({"ids": [users], "vals": {"implied_ids": [[4, locks]]}}));
+    }
+
+    /// The newest sale's state and total, and then each quantity that its warehouse has yet to
+    /// ship.
+    pub fn sale(&self) -> String {
+        let id = self.odoo.id("sale_order");
+        let sale = self.odoo.lines(
+            "state, CASE WHEN locked THEN 'locked' END, round(amount_total, 2)",
+            &format!("sale_order WHERE id = {id}"),
+        );
+        let open = format!(
+            "stock_move WHERE state NOT IN ('done', 'cancel') AND picking_id IN (SELECT id FROM stock_picking WHERE sale_id = {id})"
+        );
+        [sale, self.odoo.lines("round(product_uom_qty)", &open)].concat().join(" ")
+    }
+
+    /// Drafts the invoice for what the newest sale has *To Invoice*.
+    pub fn invoice(&self) {
+        if self.odoo.lines("invoice_status", "sale_order").pop().as_deref() == Some("to invoice") {
+            self.create("sale.advance.payment.inv", &json!({"sale_order_ids": [self.odoo.id("sale_order")]}));
+            self.press("sale.advance.payment.inv", "create_invoices");
+        }
+    }
+
+    /// Invoices the newest sale, posts its drafts, and returns its [documents](Self::documents).
+    pub fn close_books(&self) -> String {
+        self.invoice();
+        for id in self.odoo.lines("id", &format!("{DOCUMENTS} AND state = 'draft'")) {
+            self.odoo.staff("account.move/action_post", &json!({"ids": [id.parse::<i64>().expect("an id")]}));
+        }
+        self.documents()
+    }
+
+    /// The totals of the newest sale's invoices and, below zero, of its credit notes.
+    pub fn documents(&self) -> String {
+        self.odoo.lines("round(amount_total_signed, 2)", DOCUMENTS).join(" ")
+    }
+
+    /// Drafts the reversal of the newest invoice or credit note.
+    pub fn reverse_document(&self) {
+        let journal = self.odoo.id("account_journal WHERE type = 'sale'");
+        self.create(
+            "account.move.reversal",
+            &json!({"move_ids": [self.odoo.id("account_move")], "journal_id": journal}),
+        );
+        self.press("account.move.reversal", "refund_moves");
+    }
+
+    /// Returns all of the newest transfer, which is a replacement if that was a return.
+    pub fn reverse_transfer(&self, qty: u32, tracking_number: &str) {
+        let picking = self.odoo.id("stock_picking");
+        self.create("stock.return.picking", &json!({"picking_id": picking}));
+        self.press("stock.return.picking", "action_create_returns_all");
+        self.validate(self.odoo.id("stock_picking"), qty, tracking_number);
+    }
+}
