@@ -7,17 +7,17 @@ use connector::Failure;
 use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Source};
 use connector::erp::options::Named;
 use connector::erp::tax::{self, Tax};
-use connector::erp::units::{counts_pieces, odoo_name};
+use connector::erp::units::{counts_pieces, odoo_name, of_odoo_name};
 use connector::erp::value;
 use connector::outcome::shortened;
 use model::json::Json;
 use model::order::Order;
 use rust_decimal::Decimal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::api::{Api, Cached, records};
 use super::options::Options;
-use super::{decimal, linked_id, linked_name};
+use super::{Session, decimal, linked_id, linked_name};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Product {
@@ -189,13 +189,38 @@ impl Units {
         }
         let ids: BTreeSet<i64> =
             products.values().flatten().map(|product| product.unit.0).chain(codes.values().copied()).collect();
-        let rows = api.search("uom.uom", json!([["id", "in", ids]]), &["factor", "rounding", "parent_path"]).await?;
+        Ok(Units { codes, ..Units::search(api, json!([["id", "in", ids]])).await? })
+    }
+
+    /// Fetches all units, for sales whose orders are not at hand.
+    pub(super) async fn all(session: &Session<'_>) -> Result<Units, Failure> {
+        let units = Units::search(&session.api, json!([])).await?;
+        let ids: Vec<i64> = units.known.keys().copied().collect();
+        let names = session.names_of("uom.uom", &ids).await?;
+        let code = |id: i64| of_odoo_name(names.text(&id.to_string())?.strip_prefix("uom.")?);
+        let standard = ids.iter().filter_map(|id| Some((code(*id)?.to_owned(), *id)));
+        let chosen = session.options.sales.units.iter().map(|Named(code, id)| (code.clone(), i64::from(*id)));
+        Ok(Units { codes: standard.chain(chosen).collect(), ..units })
+    }
+
+    async fn search(api: &Api, domain: Value) -> Result<Units, Failure> {
+        let rows = api.search("uom.uom", domain, &["factor", "rounding", "parent_path"]).await?;
         let unit = |row: &Json| {
             let root = row.text("parent_path")?.split('/').next()?.to_owned();
             let digits = decimal(row, "rounding")?.normalize().scale();
             Some((value::id(row, &["id"])?, Unit { root, factor: decimal(row, "factor")?, digits }))
         };
-        Ok(Units { known: rows.iter().filter_map(unit).collect(), codes })
+        Ok(Units { known: rows.iter().filter_map(unit).collect(), codes: HashMap::new() })
+    }
+
+    /// The size of a unit in each unit that it can be converted to, by code.
+    pub(super) fn sizes(&self, id: i64) -> HashMap<String, Decimal> {
+        let size = |(code, other): (&String, &i64)| {
+            let unit = self.known.get(&id)?;
+            let other = self.known.get(other).filter(|other| other.root == unit.root)?;
+            Some((code.clone(), unit.factor.checked_div(other.factor)?))
+        };
+        self.codes.iter().filter_map(size).collect()
     }
 
     /// Converts a quantity to the product's unit.

@@ -9,6 +9,7 @@ use model::time::Timestamp;
 use serde_json::{Value, json};
 
 use super::api::Reply;
+use super::catalogue::Units;
 use super::converge::Warning;
 use super::external_id::ExternalId;
 use super::lookup::{ids, is_named};
@@ -24,7 +25,8 @@ impl Session<'_> {
         let changed = json!(["write_date", ">=", since.format(TIME).to_string()]);
         let domain =
             json!([["id", ">", after], ["origin", "!=", false], "|", changed, ["picking_ids", "any", [changed]]]);
-        let line = json!({"product_uom_qty": {}, "qty_delivered": {}, "product_id": {"fields": {"default_code": {}, "type": {}}},
+        let line = json!({"product_uom_qty": {}, "qty_delivered": {}, "product_uom_id": {},
+            "product_id": {"fields": {"default_code": {}, "type": {}}},
             "move_ids": {"fields": {"picking_id": {}, "product_id": {}, "quantity": {}, "state": {}}}});
         let sale = json!({"origin": {}, "delivery_status": {}, "state": {}, "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
         let query = json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
@@ -40,7 +42,8 @@ impl Session<'_> {
         let ours: Vec<&Json> = rows.iter().filter(is_ours).collect();
         let line_ids: Vec<i64> = ours.iter().flat_map(|row| ids(records(row, "order_line"))).collect();
         let line_names = self.names_of(SALE_LINE, &line_ids).await?;
-        let sales = ours.into_iter().map(|row| changed_sale(row, self.tenant, &line_names)).collect();
+        let units = if ours.is_empty() { Units::default() } else { Units::all(self).await? };
+        let sales = ours.into_iter().map(|row| changed_sale(row, self.tenant, &line_names, &units)).collect();
         Ok(Changes::page(rows, sales, erp_time))
     }
 
@@ -67,7 +70,7 @@ impl Session<'_> {
 }
 
 /// `line_names` has the external ids of the sale's lines.
-fn changed_sale(sale: &Json, tenant: &str, line_names: &Json) -> ChangedSale {
+fn changed_sale(sale: &Json, tenant: &str, line_names: &Json, units: &Units) -> ChangedSale {
     let reference = sale.text("origin").unwrap_or_default();
     let pickings = records(sale, "picking_ids");
     let parcels: Vec<Parcel> = pickings.iter().filter_map(parcel).collect();
@@ -85,7 +88,7 @@ fn changed_sale(sale: &Json, tenant: &str, line_names: &Json) -> ChangedSale {
         is_finished: is_finished(sale) && !is_stopped(pickings, &parcels),
         lines: records(sale, "order_line")
             .iter()
-            .filter_map(|line| sold_line(line, &parcels, &ids(&returns)))
+            .filter_map(|line| sold_line(line, &parcels, &ids(&returns), units))
             .map(with_line_id)
             .collect(),
         returns: returns.iter().filter_map(|picking| picking.text("name")).map(str::to_owned).collect(),
@@ -116,7 +119,7 @@ fn is_service(line: &Json) -> bool {
     text(line, &["product_id", "type"]) != Some("consu")
 }
 
-fn sold_line(line: &Json, parcels: &[Parcel], returns: &[i64]) -> Option<SoldLine> {
+fn sold_line(line: &Json, parcels: &[Parcel], returns: &[i64], units: &Units) -> Option<SoldLine> {
     let product = id(line, &["product_id", "id"]);
     let moves = records(line, "move_ids");
     // The moves of a kit are those of its components.
@@ -128,6 +131,7 @@ fn sold_line(line: &Json, parcels: &[Parcel], returns: &[i64]) -> Option<SoldLin
         line_id: None,
         sku: text(line, &["product_id", "default_code"]).map(str::to_owned),
         qty: quantity(line, "product_uom_qty")?,
+        unit_sizes: id(line, &["product_uom_id"]).map(|unit| units.sizes(unit)).unwrap_or_default(),
         is_service: is_service(line),
         returned: done.clone().filter(|(picking, _)| !is_kit && returns.contains(picking)).map(|(_, qty)| qty).sum(),
         moves: done.filter(|(picking, _)| parcels.iter().any(|parcel| parcel.id == *picking)).collect(),

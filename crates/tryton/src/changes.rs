@@ -5,7 +5,6 @@ use connector::erp::changes::{PAGE, Parcel, SoldLine};
 use connector::erp::{ChangedSale, Changes};
 use model::json::Json;
 use model::time::Timestamp;
-use rust_decimal::Decimal;
 
 use super::cancel::is_abandoned;
 use super::value::{self, condition, id, list, quantity, records, text};
@@ -86,13 +85,11 @@ fn sold_line(line: &Json) -> Option<SoldLine> {
     let moves = records(line, "moves").iter().filter(|one| state(one) != "cancelled");
     Some(SoldLine {
         id: id(line, &["id"])?,
-        line_id: None,
         sku: Some(text(line, &["product", "code"])?.to_owned()),
-        returned: Decimal::ZERO,
-        kits_delivered: None,
         qty: quantity(line, "quantity")?,
         is_service: text(line, &["product", "type"]) == Some("service"),
         moves: moves.filter_map(|one| shipment(one).zip(quantity(one, "quantity"))).collect(),
+        ..SoldLine::default()
     })
 }
 

@@ -225,6 +225,17 @@ on_postgres! {
         tenant.refund_pieces(&order_id, "1", 1, "account.move/load").await;
         assert_eq!(state("short").await, is("shipped", &[]));
 
+        // The shop counts grams and Odoo kilograms, of which a refund has taken one off the sale.
+        let kilogram = tenant.odoo.id("uom_uom WHERE name ->> 'en_US' = 'kg'");
+        tenant.create("product.product", &json!({"name": "Tea", "default_code": "TEA", "uom_id": kilogram}));
+        let mut tea = line("a", "TEA", 3_000);
+        tea["unit"] = json!("GRM");
+        let order_id = tenant.sell("weighed", &[tea]).await;
+        tenant.refund_pieces(&order_id, "2", 1_000, "account.move/load").await;
+        tenant.ship("weighed", 2, "JD3");
+        assert_eq!(state("weighed").await, is("shipped", &[]));
+        assert_eq!(world.count(r#"shipments WHERE document LIKE '%"qty":"2000"%'"#), 1);
+
         tenant.sell("replaced", &[line("a", "MUG-01", 1)]).await;
         tenant.ship("replaced", 1, "JD2");
         tenant.reverse_transfer(1, "BACK");

@@ -1,6 +1,8 @@
 //! Shipments and cancellations polled from an ERP. A gateway reports them in terms of the ERP's
 //! lines, and this module matches those to the order's.
 
+use std::collections::HashMap;
+
 use model::json::Json;
 use model::order::{LineKind, Order, OrderLine};
 use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, Tracking};
@@ -64,6 +66,9 @@ pub struct SoldLine {
     pub sku: Option<String>,
     /// The quantity sold, in the ERP's unit.
     pub qty: Decimal,
+    /// The size of the ERP's unit in other units, by their code. For any other, `qty` is taken to
+    /// be the ordered quantity.
+    pub unit_sizes: HashMap<String, Decimal>,
     /// Services are never shipped.
     pub is_service: bool,
     /// The quantity in each parcel, by parcel id. For a kit these are its components.
@@ -179,7 +184,10 @@ impl SoldLine {
     }
 
     fn in_unit_of(&self, line: &OrderLine, qty: Option<Decimal>) -> Decimal {
-        let convert = |qty: Decimal| qty.checked_mul(line.qty)?.checked_div(self.qty);
+        let convert = |qty: Decimal| match self.unit_sizes.get(&line.unit) {
+            Some(size) => qty.checked_mul(*size),
+            None => qty.checked_mul(line.qty)?.checked_div(self.qty),
+        };
         let qty = if counts_pieces(&line.unit) { qty } else { qty.and_then(convert) };
         qty.unwrap_or_default().round_dp(6).normalize()
     }

@@ -50,3 +50,9 @@ pub fn symbol(code: &str) -> Option<&'static str> {
 pub fn odoo_name(code: &str) -> Option<&'static str> {
     KNOWN.iter().find(|(known, ..)| *known == code).map(|(.., name)| *name).filter(|name| !name.is_empty())
 }
+
+/// The code of the unit with this external id in Odoo.
+#[must_use]
+pub fn of_odoo_name(name: &str) -> Option<&'static str> {
+    KNOWN.iter().find(|(.., known)| *known == name).map(|(code, ..)| *code)
+}
