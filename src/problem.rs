@@ -152,7 +152,7 @@ catalogue! {
         "The order is closed to this command",
         "The order is rejected or cancelled, or has too many messages or reservations. See the order in 'links'.";
     Overpayment: 409, No, Stored,
-        "Payments would exceed the order's total",
+        "The payment exceeds what the customer owes",
         "Check the amounts against 'detail'. Then use a new idempotency key, because this response is stored.";
     DuplicatePayment: 409, No, Stored,
         "The order already has a payment with this reference",

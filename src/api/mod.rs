@@ -2,6 +2,7 @@
 //! [`openapi`] builds the spec from their annotations.
 
 mod annotations;
+mod balance;
 mod connections;
 mod docs;
 mod health;

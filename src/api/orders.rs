@@ -13,8 +13,8 @@ use diesel::prelude::*;
 use model::order::Order;
 use serde::Serialize;
 use serde_json::{Value, json};
-use utoipa::ToSchema;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder};
+use utoipa::{PartialSchema, ToSchema};
 
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{self, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP};
@@ -22,6 +22,7 @@ use super::annotations::headers::{IdempotencyHeaders, PreconditionHeaders};
 use super::annotations::schemas::{
     SchemaFn, Schemas, command_schemas, decimal_text, impl_schema, links, nullable_text, object, one_of,
 };
+use super::balance::{self, BalanceView};
 use super::http::error::ApiError;
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::page::{self, Parameter, Query, Values, query_parameters};
@@ -96,6 +97,9 @@ pub async fn create_order(app: Data<AppState>, request: Idempotent<CreateOrder>)
 /// `channel` and `externalOrderId` cannot change. A stale `If-Match` returns 412, unless the order
 /// already has this content and was not rejected (200; RFC 9110, section 13.1.1).
 ///
+/// The total of a paid order may change; `balance.owed` then shows the difference. An order that
+/// has shipped, or that an operator has abandoned, cannot be replaced.
+///
 /// For one TTL after a restore from backup, an order that is queued for the ERP cannot be replaced,
 /// because the ERP may already have it.
 #[utoipa::path(
@@ -166,9 +170,9 @@ pub async fn cancel_order(app: Data<AppState>, request: Idempotent<CancelOrder>)
 
 /// Get an order
 ///
-/// Returns the order's current state and its normalized content: decimals as strings without
-/// trailing zeros, timestamps in UTC, codes in upper case, and defaults filled in. The `ETag`
-/// changes with every visible change, including those that come from the ERP.
+/// Returns the order's current state, its `balance` and its normalized content: decimals as strings
+/// without trailing zeros, timestamps in UTC, codes in upper case, and defaults filled in. The
+/// `ETag` changes with every visible change, including those that come from the ERP.
 #[utoipa::path(
     get,
     path = "/v1/orders/{orderId}",
@@ -214,8 +218,8 @@ pub async fn get_order(reader: Reader) -> Result<HttpResponse, ApiError> {
 
 /// List orders
 ///
-/// Returns orders newest first, without `items`, addresses and `extensions`. New orders do not
-/// shift later pages.
+/// Returns orders newest first, without `items`, `balance`, addresses and `extensions`. New orders
+/// do not shift later pages.
 ///
 /// Follow `nextCursor` until it is `null`. An earlier page can be short or empty, because a page is
 /// limited in bytes and scans at most 50,000 orders.
@@ -269,7 +273,7 @@ error_responses! {
     CreateOrderErrors = Command + [DuplicateOrder];
     PutOrderErrors = Command + [
         PreconditionRequired, PreconditionFailed, DuplicateOrder, OrderIdentityFixed, OrderNotReplaceable, OrderClosed,
-        CurrencyMismatch, Overpayment,
+        CurrencyMismatch,
     ];
     CancelOrderErrors = Command + [OrderNotFound, OrderAlreadyCancelled, OrderNotCancellable];
     GetOrderErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
@@ -333,6 +337,10 @@ struct OrderView {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(inline)]
     open_items: Vec<shipments::OpenItem>,
+    /// Absent in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
+    balance: Option<BalanceView>,
     /// The operation that created the order.
     operation_id: String,
     /// When the order was created, in UTC.
@@ -359,7 +367,9 @@ const REFUNDED_AMOUNT: SchemaFn = || decimal_text("The sum of the refunds record
 const FULFILMENT: SchemaFn = || one_of(Fulfilment::TEXTS, "How much of the order has shipped.");
 
 struct OrderSchema;
-impl_schema!(OrderSchema, "Order", |schemas| order_schema(schemas, &[]));
+impl_schema!(OrderSchema, "Order", |schemas| {
+    order_schema(schemas, &[]).property("balance", BalanceView::schema()).required("balance")
+});
 
 fn order_schema(schemas: &mut Schemas, omitted: &[&str]) -> ObjectBuilder {
     let shipment = schemas.named("Shipment", shipments::shipment_schema);
@@ -430,6 +440,7 @@ impl Row {
             refunded_amount: self.refunded_amount,
             fulfilment: self.fulfilment.as_str(),
             open_items: Vec::new(),
+            balance: None,
             shipments: shipped.into_iter().map(shipments::ShipmentView::from_row).collect::<Result<_, _>>()?,
             operation_id: self.operation_id,
             created_at: db::rfc3339(self.created_at),
@@ -465,9 +476,14 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         let Some(order) = row else { return Ok(None) };
         let lines = order::lines(db, tenant_id, order_id)?;
         let shipped = load_shipments(db, tenant_id, slice::from_ref(&order))?;
-        let Some(row) = order::find(db, tenant_id, order_id)? else { return Ok(None) };
-        let open_items = shipments::open_items(&ledger::load(db, tenant_id, &row)?);
-        Ok(Some((order.version, to_json(&OrderView { open_items, ..order.view(Some(&lines), shipped)? }))))
+        let Some(ledger) = ledger::find(db, tenant_id, order_id)? else { return Ok(None) };
+        let version = order.version;
+        let view = OrderView {
+            open_items: shipments::open_items(&ledger),
+            balance: Some(BalanceView::of(&ledger)),
+            ..order.view(Some(&lines), shipped)?
+        };
+        Ok(Some((version, to_json(&view))))
     })
 }
 
@@ -520,6 +536,9 @@ fn entry_example() -> Value {
 fn order_example() -> Value {
     let mut order = entry_example();
     order["items"] = json!([{ "kind": "product", "sku": "ABC", "qty": "2", "unit": "C62", "priceBaseQty": "1" }]);
+    order["items"][0]["lineId"] = json!("1");
+    order["totals"] = json!({ "gross": "39.9" });
+    order["balance"] = balance::example();
     order
 }
 

@@ -30,9 +30,9 @@ use crate::store::payment::{self, Payment};
 /// `reference` is permanently unique per order, whatever the idempotency key. A payment without one
 /// is protected against duplicates only for as long as its key is retained.
 ///
-/// If the order has `totals.gross`, its payments cannot exceed that (`Overpayment`). A rejected or
-/// cancelled order accepts no payments (`OrderClosed`). A `cancelling` order does, because the ERP
-/// may decline the cancellation.
+/// If the order has `totals.gross`, a payment cannot exceed what the customer owes according to its
+/// `balance` (`Overpayment`). A rejected or cancelled order accepts no payments (`OrderClosed`). A
+/// `cancelling` order does, because the ERP may decline the cancellation.
 #[utoipa::path(
     post,
     path = "/v1/payments",

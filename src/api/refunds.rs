@@ -2,6 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
+use model::ledger::RefundEntry;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -9,24 +10,29 @@ use utoipa::ToSchema;
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
 use super::annotations::headers::IdempotencyHeaders;
-use super::annotations::schemas::{self, SchemaFn, command_schemas, impl_schema, one_of};
+use super::annotations::schemas::{self, SchemaFn, command_schemas, decimal_text, impl_schema, one_of};
+use super::balance::decimal;
 use super::http::error::{ApiError, problem_of};
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::reader::Reader;
 use super::state::AppState;
 use crate::body::Body;
 use crate::commands::create_refund::{CreateRefund, refund_path};
-use crate::db::{self, DbError};
+use crate::db::{self, Db, DbError};
+use crate::id::TenantId;
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
+use crate::order::ledger;
 use crate::problem::{Code, Links};
 use crate::store::order::order_path;
-use crate::store::refund::{self, Refund};
+use crate::store::refund::{self, Refund, RefundRow};
 
 /// Record a refund
 ///
 /// Adds the refund to the order's `refundedAmount`, and sends it to the ERP once the ERP has the
 /// order. It does not move any money. An order in any status accepts refunds.
+///
+/// A refund first repays what was paid beyond the order's total. Only the rest credits the sale.
 ///
 /// `externalRefundId` is permanently unique per order, whatever the idempotency key. A refund
 /// without one is protected against duplicates only for as long as its key is retained. An unknown
@@ -34,7 +40,7 @@ use crate::store::refund::{self, Refund};
 ///
 /// `RefundTooHigh` is returned if an order's refunds would exceed:
 ///
-/// - its `totals.gross`, or the paid amount if it has no total;
+/// - its `totals.gross` plus what was paid beyond it, or the paid amount if it has no total;
 /// - 100 refunds, or 2,000 refunded lines in total;
 /// - 8 MiB of messages to the ERP, each of which contains the whole order.
 #[utoipa::path(
@@ -79,7 +85,8 @@ pub async fn create_refund(
 
 /// Get a refund
 ///
-/// Returns the refund in normalized form.
+/// Returns the refund in normalized form. If the order is reduced later, some of `creditedAmount`
+/// can become `repaidAmount`.
 #[utoipa::path(
     get,
     path = "/v1/refunds/{refundId}",
@@ -94,7 +101,7 @@ pub async fn create_refund(
 )]
 pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("payments:read")?;
-    let refund = reader.find(refund::find, Code::RefundNotFound, "There is no refund with this id.").await?;
+    let (refund, entry) = reader.find(find, Code::RefundNotFound, "There is no refund with this id.").await?;
     let content = crate::json::parse(refund.document.as_bytes())
         .map_err(|_| problem_of(&reader.request, &DbError::Bug("a stored refund is not valid JSON".to_owned())))?;
     Ok(HttpResponse::Ok().json(RefundView {
@@ -104,10 +111,25 @@ pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
             .with("operation", operation_path(&refund.operation_id)),
         refund_id: refund.refund_id,
         status: "refunded",
+        credited_amount: decimal(entry.as_ref().map(RefundEntry::credited).unwrap_or_default()),
+        repaid_amount: decimal(entry.map(|entry| entry.split.repaid).unwrap_or_default()),
         operation_id: refund.operation_id,
         created_at: db::rfc3339(refund.created_at),
         content,
     }))
+}
+
+/// Loads a refund with its entry in the ledger. One that an operator has deleted by hand has none.
+fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    refund_id: &str,
+) -> Result<Option<(RefundRow, Option<RefundEntry>)>, DbError> {
+    db.snapshot(|db| {
+        let Some(row) = refund::find(db, tenant_id, refund_id)? else { return Ok(None) };
+        let ledger = ledger::find(db, tenant_id, &row.order_id)?;
+        Ok(Some((row, ledger.and_then(|ledger| ledger.refund(refund_id).cloned()))))
+    })
 }
 
 command_schemas! {
@@ -129,6 +151,10 @@ struct RefundView {
     refund_id: String,
     #[schema(schema_with = STATUS)]
     status: &'static str,
+    #[schema(schema_with = CREDITED_AMOUNT)]
+    credited_amount: String,
+    #[schema(schema_with = REPAID_AMOUNT)]
+    repaid_amount: String,
     /// The operation that recorded the refund.
     operation_id: String,
     /// When the refund was recorded, in UTC.
@@ -143,6 +169,10 @@ struct RefundView {
 }
 
 const STATUS: SchemaFn = || one_of(&["refunded"], "Always `refunded`.");
+pub(super) const CREDITED_AMOUNT: SchemaFn =
+    || decimal_text("The part of `amount` that reduces the sale, and gets a credit note.");
+pub(super) const REPAID_AMOUNT: SchemaFn =
+    || decimal_text("The part of `amount` that returns an overpayment, and gets no credit note.");
 const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
 
 const EXAMPLE_ID: &str = "ref_019adb5a34c27f10b6c9f1b0d5a1e9c4";
@@ -155,6 +185,8 @@ fn refund_example() -> Value {
     json!({
         "refundId": EXAMPLE_ID,
         "status": "refunded",
+        "creditedAmount": "19.95",
+        "repaidAmount": "0",
         "operationId": OPERATION_ID,
         "createdAt": TIMESTAMP,
         "orderId": ORDER_ID,

@@ -36,6 +36,11 @@ pub fn load(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger,
     Ok(ledger)
 }
 
+/// Like [`load`], by the order's id.
+pub fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<Ledger>, DbError> {
+    order::find(db, tenant_id, order_id)?.map(|row| load(db, tenant_id, &row)).transpose()
+}
+
 /// Loads a consistent ledger without a lock. `None` if nothing has happened to the order yet.
 pub fn load_if_changed(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<Ledger>, DbError> {
     let mut loaded = None;

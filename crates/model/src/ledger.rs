@@ -170,6 +170,20 @@ impl Ledger {
         products.map(|line| (line, self.goods_of(line)))
     }
 
+    /// What the warehouse has yet to ship of a product line. The ERP can finish an order with less.
+    #[must_use]
+    pub fn left_to_ship(&self, goods: &Goods) -> Decimal {
+        let has_ended = self.fulfilment == Fulfilment::Shipped || self.state.is_cancelled();
+        if has_ended { Decimal::ZERO } else { goods.open() }
+    }
+
+    /// Whether a refund took an unshipped piece of a line, although it could have meant a shipped one.
+    #[must_use]
+    pub fn is_assumed_unshipped(&self, line: &OrderLine) -> bool {
+        let mut assumed = self.refunds.iter().flat_map(|entry| &entry.split.assumed_unshipped);
+        assumed.any(|line_id| line.line_id.as_ref() == Some(line_id))
+    }
+
     /// Why the order may not ship now; `None` if it may.
     #[must_use]
     pub fn stop(&self) -> Option<Stop> {

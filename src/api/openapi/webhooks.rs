@@ -9,10 +9,11 @@ use utoipa::openapi::{Content, PathItem, Paths, Ref, Required, Response};
 
 use crate::api::annotations::headers::request_header;
 use crate::api::annotations::schemas::{Schemas, nullable_text, object, one_of, text, timestamp};
+use crate::api::refunds::{CREDITED_AMOUNT, REPAID_AMOUNT};
 use crate::body::{Body, Object};
 use crate::store::order::Fulfilment;
 use crate::store::payment::Payment;
-use crate::store::refund::Refund;
+use crate::store::refund::{Refund, RefundedLine};
 use crate::store::shipment::Shipment;
 
 const DELIVERY: &str = "Signed according to [Standard Webhooks](https://www.standardwebhooks.com). Every attempt sends \
@@ -41,12 +42,12 @@ pub(super) fn all(schemas: &mut Schemas) -> Paths {
 fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
     let order = snapshot(schemas, "OrderSnapshot", Order::SCHEMA);
     let earlier_refunds = ArrayBuilder::new()
-        .items(snapshot(schemas, "RefundSnapshot", Refund::SCHEMA))
+        .items(schemas.named("RefundSnapshot", |schemas| with_refund_fields(schemas, ObjectBuilder::new())))
         .description(Some("The order's earlier refunds, without their reasons."));
     let payment = object("The payment.", [("paymentId", text("The payment id.").into())]);
     let payment = schemas.add_fields(payment, Payment::SCHEMA, &["orderId"]);
     let refund = object("The refund.", [("refundId", text("The refund id.").into())]);
-    let refund = schemas.add_fields(refund, Refund::SCHEMA, &[]);
+    let refund = with_refund_fields(schemas, refund);
     [
         Event::new("order.created", "To the ERP: a new order", |body| {
             body.property("order", order.clone()).required("order")
@@ -71,6 +72,20 @@ fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
             body.property("order", order.clone()).required("order")
         }),
     ]
+}
+
+/// The fields of the split are optional, because an event that version 0.2 queued lacks them.
+fn with_refund_fields(schemas: &mut Schemas, object: ObjectBuilder) -> ObjectBuilder {
+    let line = snapshot(schemas, RefundedLine::SCHEMA.name, RefundedLine::SCHEMA);
+    let credited_items = ArrayBuilder::new().items(line).description(Some(
+        "`items`, as far as they are credited. An event from before version 0.3 lacks this field, `creditedAmount` \
+         and `repaidAmount`: all of it is a credit.",
+    ));
+    schemas
+        .add_fields(object, Refund::SCHEMA, &[])
+        .property("creditedAmount", CREDITED_AMOUNT())
+        .property("repaidAmount", REPAID_AMOUNT())
+        .property("creditedItems", credited_items)
 }
 
 fn shop_events(schemas: &mut Schemas) -> [Event; 3] {

@@ -180,7 +180,6 @@ pub const REJECTIONS: &[Rejection] = &[
         put("/v1/orders/{orderId}", STANDING, CHEAPER),
     ),
     rejection("ordersPut", Code::CurrencyMismatch, &[AN_ORDER, PAID], put("/v1/orders/{orderId}", STANDING, IN_CROWNS)),
-    rejection("ordersPut", Code::Overpayment, &[AN_ORDER, PAID], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
     rejection("ordersCancel", Code::OrderNotFound, &[], post("/v1/orders/nothing/cancel", "{}")),
     rejection(
         "ordersCancel",
