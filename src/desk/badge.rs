@@ -3,6 +3,7 @@
 use std::fmt;
 
 use askama::filters::HtmlSafe;
+use model::ledger::{Ledger, OrderState, Stop};
 use rust_decimal::Decimal;
 
 use crate::issues::health::State;
@@ -48,21 +49,50 @@ pub fn of_status(status: Status) -> Badge {
     }
 }
 
-/// How much of `total` is paid and refunded. A refund before the payment reduces what is due.
-pub fn of_payment(total: Option<Decimal>, paid: Decimal, refunded: Decimal) -> Badge {
-    let covers = |amount: Decimal| total.is_none_or(|total| amount >= total);
-    match (paid.is_zero(), refunded.is_zero()) {
-        (_, false) if refunded >= total.unwrap_or(paid) => Badge(Tone::Neutral, "Refunded"),
-        (false, false) if covers(paid + refunded) => Badge(Tone::Neutral, "Partly refunded"),
-        (false, true) if covers(paid) => Badge(Tone::Good, "Paid"),
-        (false, _) => Badge(Tone::Warning, "Partly paid"),
-        (true, _) if total == Some(Decimal::ZERO) => Badge(Tone::Neutral, "Nothing to pay"),
-        (true, _) => Badge(Tone::Neutral, "Unpaid"),
+/// The three badges of an order.
+#[derive(Clone, Copy, Debug)]
+pub struct Badges {
+    pub status: Badge,
+    pub payment: Badge,
+    pub shipping: Badge,
+}
+
+impl Badges {
+    /// The badges of a ledger, which need not have its goods.
+    pub fn of(ledger: &Ledger) -> Badges {
+        let is_waiting =
+            ledger.fulfilment != Fulfilment::Shipped && ledger.stop().is_some_and(|stop| stop != Stop::Refunded);
+        let status = match ledger.state {
+            OrderState::Abandoned => Badge(Tone::Neutral, "Closed"),
+            state if state.is_in_erp() && is_waiting => Badge(Tone::Warning, "On hold"),
+            state => of_status(state.into()),
+        };
+        Badges { status, payment: of_payment(ledger), shipping: of_fulfilment(ledger.fulfilment) }
+    }
+}
+
+fn of_payment(ledger: &Ledger) -> Badge {
+    let balance = ledger.balance();
+    let has_payment = !balance.paid.is_zero();
+    if ledger.refund_due().is_some() {
+        Badge(Tone::Warning, "Refund due")
+    } else if ledger.payment_due().is_some() {
+        Badge(Tone::Warning, "Payment due")
+    } else if balance.is_refunded_in_full() || (has_payment && balance.net_paid().is_zero()) {
+        Badge(Tone::Neutral, "Refunded")
+    } else if !has_payment {
+        Badge(Tone::Neutral, if balance.total == Some(Decimal::ZERO) { "Nothing to pay" } else { "Unpaid" })
+    } else if !balance.is_paid() && !ledger.was_paid_in_full {
+        Badge(Tone::Warning, "Partly paid")
+    } else if balance.credited().is_zero() {
+        Badge(Tone::Good, "Paid")
+    } else {
+        Badge(Tone::Neutral, "Partly refunded")
     }
 }
 
 /// How much of an order has shipped.
-pub fn of_fulfilment(fulfilment: Fulfilment) -> Badge {
+fn of_fulfilment(fulfilment: Fulfilment) -> Badge {
     match fulfilment {
         Fulfilment::Open => Badge(Tone::Neutral, "Not shipped"),
         Fulfilment::Partly => Badge(Tone::Info, "Shipped in part"),
@@ -85,24 +115,38 @@ pub fn of_connection(state: State) -> Badge {
 
 #[cfg(test)]
 mod tests {
-    use rust_decimal::Decimal;
+    use model::ledger::Ledger;
+    use serde_json::{Value, json};
+
+    use crate::body::Body;
+
+    fn read<T: Body>(body: &Value) -> T {
+        crate::store::order::read(&body.to_string()).unwrap()
+    }
 
     #[test]
-    fn the_payment_status_follows_from_the_sums() {
+    fn the_payment_status_follows_from_the_balance() {
         for (total, paid, refunded, text) in [
-            (Some(100), 0, 0, "Unpaid"),
-            (Some(100), 40, 0, "Partly paid"),
-            (Some(100), 100, 0, "Paid"),
-            (Some(100), 100, 20, "Partly refunded"),
-            (Some(100), 80, 20, "Partly refunded"),
-            (Some(100), 0, 20, "Unpaid"),
-            (Some(100), 100, 100, "Refunded"),
-            (Some(0), 0, 0, "Nothing to pay"),
+            (Some("100"), 0, 0, "Unpaid"),
+            (Some("100"), 40, 0, "Partly paid"),
+            (Some("100"), 100, 0, "Paid"),
+            (Some("100"), 100, 20, "Partly refunded"),
+            (Some("100"), 80, 20, "Partly refunded"),
+            (Some("100"), 0, 20, "Unpaid"),
+            (Some("100"), 100, 100, "Refunded"),
+            (Some("50"), 100, 0, "Refund due"),
+            (Some("50"), 100, 50, "Paid"),
+            (Some("0"), 0, 0, "Nothing to pay"),
             (None, 0, 0, "Unpaid"),
             (None, 5, 0, "Paid"),
             (None, 5, 5, "Refunded"),
         ] {
-            assert_eq!(super::of_payment(total.map(Decimal::from), paid.into(), refunded.into()).1, text);
+            let totals = total.map_or(json!({}), |gross| json!({"gross": gross}));
+            let order = read(&json!({"currency": "EUR", "totals": totals}));
+            let mut ledger = Ledger { paid: paid.into(), ..Ledger::new(order) };
+            let refund = json!({"orderId": "o", "currency": "EUR", "amount": refunded.to_string()});
+            ledger.adopt_refunds(vec![(None, read(&refund))]);
+            assert_eq!(super::of_payment(&ledger).1, text, "{total:?}, {paid}, {refunded}");
         }
     }
 }

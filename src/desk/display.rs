@@ -126,6 +126,8 @@ pub fn command(name: &str) -> &str {
         "orders.reopen" => "Reopened",
         "orders.amend" => "Order changed",
         "orders.correct_address" => "Address corrected",
+        "orders.hold" => "Put on hold or resumed in the shop",
+        "orders.repeat" => "Queued for the ERP again",
         "orders.fulfil" => "Nothing left to ship",
         "refunds.withdraw" => "Refund withdrawn",
         "payments.create" => "Payment reported",

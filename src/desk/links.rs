@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::queries::{self, Entry};
+use super::queries::Entry;
 use super::remote;
 use super::request::{DeskContext, redirect};
 use crate::connectors;
@@ -68,7 +68,7 @@ pub fn order_path(order_id: &OrderId) -> String {
 /// ERP's internal id, which is looked up now.
 pub async fn open_in_erp(context: DeskContext) -> Result<HttpResponse, Problem> {
     let order_id = OrderId::from(context.parameter());
-    let row = context.read(move |db, tenant_id| queries::row(db, tenant_id, &order_id)).await?;
+    let row = context.read(move |db, tenant_id| order::find(db, tenant_id, &order_id)).await?;
     let row = row.ok_or_else(order::not_found)?;
     let page = remote::ask_erp(&context, async |gateway| gateway.link(&row.reference).await).await?;
     let page = page.map_err(|error| Problem::unavailable(format!("The ERP could not be asked: {error}"), 5))?;

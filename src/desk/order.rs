@@ -2,10 +2,11 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
-use model::ledger::Ledger;
-use model::order::{Address, Order, OrderLine};
+use model::ledger::{Ledger, Stop};
+use model::order::{Address, LineKind, OrderLine};
 use rust_decimal::Decimal;
 
+use super::badge::Badges;
 use super::display::DisplayTime;
 use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::shop_view::{self, ShopIssuesView};
@@ -21,6 +22,7 @@ use crate::id::{OrderId, TenantId};
 use crate::issues::{self, dead_letters};
 use crate::money::Currency;
 use crate::order::history::{self, Event, EventData};
+use crate::order::ledger;
 use crate::problem::Problem;
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, Fulfilment, OrderRow, Status};
@@ -35,9 +37,12 @@ const MAX_ISSUES: usize = 50;
 struct Page {
     layout: Layout,
     entry: Entry,
+    badges: Badges,
     links: Links,
     headline: Headline,
     delay: Option<Delay>,
+    /// Why goods that are still to ship may not leave.
+    stop: Option<&'static str>,
     dead_letters: Vec<DeadLetterView>,
     shop_issues: Vec<ShopIssuesView>,
     may_cancel: bool,
@@ -46,7 +51,6 @@ struct Page {
     transactions: Vec<Transaction>,
     lines: Vec<Line>,
     row: OrderRow,
-    order: Order,
     ledger: Ledger,
 }
 
@@ -68,6 +72,8 @@ struct Transaction {
     kind: &'static str,
     detail: String,
     amount: Decimal,
+    /// The part of a refund that gets no credit note.
+    repaid: Option<Decimal>,
 }
 
 impl Delay {
@@ -88,7 +94,7 @@ impl Delay {
 }
 
 impl Transaction {
-    fn of(event: &Event) -> Option<Transaction> {
+    fn of(event: &Event, ledger: &Ledger) -> Option<Transaction> {
         let (kind, details, amount) = match &event.data {
             EventData::Payment { payment, .. } => {
                 ("Payment", [Some(&payment.method), payment.reference.as_ref()], payment.amount)
@@ -97,7 +103,12 @@ impl Transaction {
             _ => return None,
         };
         let detail = details.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
-        Some(Transaction { at: DisplayTime(event.at), kind, detail, amount })
+        let entry = match &event.data {
+            EventData::Refund { refund_id, .. } => ledger.refund(refund_id),
+            _ => None,
+        };
+        let repaid = entry.map(|entry| entry.split.repaid).filter(|repaid| !repaid.is_zero());
+        Some(Transaction { at: DisplayTime(event.at), kind, detail, amount, repaid })
     }
 }
 
@@ -119,7 +130,8 @@ fn read(
     gateways: &Gateways,
 ) -> Result<Option<Page>, DbError> {
     let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
-    let Some((row, order)) = queries::order(db, tenant_id, order_id)? else { return Ok(None) };
+    let Some(row) = order::find(db, tenant_id, order_id)? else { return Ok(None) };
+    let ledger = ledger::load(db, tenant_id, &row)?;
     let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else { return Ok(None) };
     let mut found = dead_letters::of_order(db, tenant_id, order_id)?;
     let rest = found.split_off(found.len().min(MAX_ISSUES));
@@ -127,13 +139,11 @@ fn read(
     let dead_letters = dead_letter_view::read(db, tenant_id, found, gateways)?;
     let from_shop = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
 
-    let (paid, refunded) = row.paid_and_refunded()?;
     let may_be_in_erp = dead_letters.iter().any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
-    let is_active = matches!(row.status, Status::Accepted | Status::Confirmed) || row.has_open_rejection();
-    let may_change = layout.may_write && is_active && row.fulfilment == Fulfilment::Open;
+    let may_change = layout.may_write && ledger.state.is_active();
     let takes_address = match row.status {
-        Status::Confirmed => connectors::capabilities(db, tenant_id)?.amends,
-        _ => !may_be_in_erp,
+        Status::Confirmed => connectors::capabilities(db, tenant_id)?.amends && row.fulfilment != Fulfilment::Shipped,
+        _ => !may_be_in_erp && row.fulfilment == Fulfilment::Open,
     };
     let erp = connection::find(db, tenant_id, Destination::Erp)?;
     Ok(Some(Page {
@@ -141,17 +151,18 @@ fn read(
         headline: headline(&entry, &dead_letters, &events),
         delay: (entry.status == Status::Accepted && dead_letters.is_empty()).then(|| Delay::of(erp)).flatten(),
         shop_issues: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
-        may_cancel: may_change,
+        badges: Badges::of(&ledger),
+        stop: stop(&ledger),
+        may_cancel: may_change && row.fulfilment == Fulfilment::Open,
         may_correct: may_change && takes_address && row.erased_at.is_none(),
-        totals: totals::of(&order, paid, refunded, is_active),
-        transactions: events.iter().filter_map(Transaction::of).collect(),
+        totals: totals::of(&ledger.order).into_iter().chain(totals::of_balance(&ledger.balance())).collect(),
+        transactions: events.iter().filter_map(|event| Transaction::of(event, &ledger)).collect(),
         lines: timeline::lines(events),
-        ledger: crate::order::ledger::load(db, tenant_id, &row)?,
         layout,
         entry,
         dead_letters,
         row,
-        order,
+        ledger,
     }))
 }
 
@@ -160,9 +171,6 @@ fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[Event]) ->
     let named = entry.erp_reference.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
     let has_issue = dead_letters.iter().any(DeadLetterView::is_for_erp);
     let (text, since) = match entry.status {
-        Status::Confirmed if entry.is_held => {
-            (format!("The ERP has it{named}, and holds it until it is paid"), arrival)
-        }
         Status::Confirmed => (format!("The ERP has it{named}"), arrival),
         Status::Accepted | Status::Rejected if has_issue => ("Waiting for your decision".to_owned(), None),
         Status::Accepted => ("Being sent to the ERP".to_owned(), Some(entry.created())),
@@ -173,29 +181,51 @@ fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[Event]) ->
     Headline { text, since }
 }
 
+fn stop(ledger: &Ledger) -> Option<&'static str> {
+    if !ledger.state.is_active() || ledger.fulfilment == Fulfilment::Shipped {
+        return None;
+    }
+    Some(match ledger.stop()? {
+        Stop::Cancelled => "it was to be cancelled, but the ERP declined",
+        Stop::Refunded => "it is refunded in full",
+        Stop::AwaitingPayment => "it waits for its payment",
+        Stop::Underpaid => "it was raised after its payment, and the rest is unpaid",
+        Stop::OnHold => "it is on hold or marked as refunded in the shop",
+    })
+}
+
 impl Page {
     /// Formats an amount in the order's currency.
     fn money(&self, amount: &Decimal) -> String {
-        let currency = Currency::from_code(&self.order.currency);
+        let currency = Currency::from_code(&self.ledger.order.currency);
         currency.map_or_else(|| amount.to_string(), |currency| currency.format_amount(*amount))
     }
 
     /// Whether any line has a unit price. WooCommerce sends only totals.
     fn has_prices(&self) -> bool {
-        self.order.items.iter().any(|line| line.unit_price.is_some())
+        self.ledger.order.items.iter().any(|line| line.unit_price.is_some())
     }
 
-    /// The open quantity of a line, if the order is partly shipped.
-    fn open(&self, line: &OrderLine) -> Option<Decimal> {
-        let open =
-            if line.kind == model::order::LineKind::Product { self.ledger.goods_of(line).open() } else { 0.into() };
-        (self.row.fulfilment == Fulfilment::Partly && !open.is_zero()).then(|| open.normalize())
+    /// What has become of a product line, such as `2 shipped` and `1 open`. Empty if nothing has.
+    fn quantities(&self, line: &OrderLine) -> Vec<String> {
+        let goods = self.ledger.goods_of(line);
+        let is_untouched = self.ledger.fulfilment == Fulfilment::Open && goods.credited.is_zero();
+        if line.kind != LineKind::Product || is_untouched {
+            return Vec::new();
+        }
+        let all = [
+            (goods.shipped, "shipped"),
+            (goods.returned, "returned"),
+            (goods.credited, "credited"),
+            (self.ledger.left_to_ship(&goods), "open"),
+        ];
+        all.iter().filter(|(qty, _)| !qty.is_zero()).map(|(qty, what)| format!("{} {what}", qty.normalize())).collect()
     }
 
     /// What a parcel contains, such as `2 × Mug, 1 × Tea`.
     fn contents(&self, shipment: &Shipment) -> String {
         let item = |item: &crate::store::shipment::ShippedLine| {
-            let line = self.order.items.iter().find(|line| line.line_id.as_ref() == Some(&item.line_id));
+            let line = self.ledger.order.items.iter().find(|line| line.line_id.as_ref() == Some(&item.line_id));
             format!("{} × {}", item.qty.normalize(), line.map_or(item.line_id.as_str(), Page::line_name))
         };
         shipment.items.iter().map(item).collect::<Vec<_>>().join(", ")
@@ -204,8 +234,8 @@ impl Page {
     /// Each address with its heading and its `kind` in the form that corrects it.
     fn addresses(&self) -> [(&'static str, &'static str, Option<&Address>); 2] {
         [
-            ("Shipping address", "shipping", self.order.shipping_address.as_ref()),
-            ("Billing address", "billing", self.order.billing_address.as_ref()),
+            ("Shipping address", "shipping", self.ledger.order.shipping_address.as_ref()),
+            ("Billing address", "billing", self.ledger.order.billing_address.as_ref()),
         ]
     }
 

@@ -36,7 +36,7 @@ const BATCH_SIZE: i64 = 500;
 #[template(path = "orders.html")]
 struct Page {
     layout: Layout,
-    orders: Vec<Entry>,
+    orders: Vec<(Entry, badge::Badges)>,
     /// The ids of the orders that have an open issue.
     flagged: HashSet<OrderId>,
     /// The options of the status filter: value and label.
@@ -68,10 +68,11 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let read = move |db: &mut Db, tenant_id: &TenantId| {
         let page = criteria.page(db, tenant_id, LIMIT)?;
         let orders = queries::listed(db, tenant_id, &page.ids)?;
-        Ok((queries::needing_attention(db, tenant_id, &orders)?, orders, page.next))
+        let flagged = queries::needing_attention(db, tenant_id, &orders)?;
+        Ok((flagged, queries::with_badges(db, tenant_id, orders)?, page.next))
     };
     let (layout, (flagged, orders, next)) = context.read_with_layout(read).await?;
-    if let [only] = orders.as_slice()
+    if let [(only, _)] = orders.as_slice()
         && !layout.q.is_empty()
         && next.is_none()
     {

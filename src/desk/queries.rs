@@ -9,16 +9,17 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 use model::order::Order;
 
-use super::badge::{self, Badge, Tone};
+use super::badge::Badges;
 use super::display::DisplayTime;
 use crate::db::schema::{interventions, issues, operations, orders, outbox};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::issues::dead_letters::UNRESOLVED;
-use crate::money::{Currency, exact};
+use crate::money::Currency;
+use crate::order::ledger;
 use crate::store::audit_log::Decision;
 use crate::store::order::excerpt::excerpt;
-use crate::store::order::{self, Fulfilment, OrderRow, Status};
+use crate::store::order::{self, OrderRow, Status};
 use crate::{after_cursor, on_db};
 
 /// An order as shown in a list.
@@ -36,10 +37,6 @@ pub struct Entry {
     pub status: Status,
     /// Whether the ERP rejected it and no operator has decided yet.
     pub is_undecided: bool,
-    /// Whether the ERP holds it until it is paid.
-    pub is_held: bool,
-    pub payment: Badge,
-    pub fulfilment: Fulfilment,
     pub erp_reference: Option<String>,
     /// The formatted gross total, or empty if the shop sent none.
     pub total: String,
@@ -50,20 +47,6 @@ impl Entry {
     /// When the order was created.
     pub fn created(&self) -> DisplayTime {
         DisplayTime(self.created_at)
-    }
-
-    /// Where it is on its way to the ERP.
-    pub fn status_badge(&self) -> Badge {
-        match self.status {
-            Status::Rejected if !self.is_undecided => Badge(Tone::Neutral, "Closed"),
-            Status::Confirmed if self.is_held => Badge(Tone::Warning, "On hold"),
-            status => badge::of_status(status),
-        }
-    }
-
-    /// How much of it has shipped.
-    pub fn shipping_badge(&self) -> Badge {
-        badge::of_fulfilment(self.fulfilment)
     }
 }
 
@@ -77,23 +60,14 @@ struct Row {
     document: String,
     created_at: db::Timestamp,
     given_up_at: Option<db::Timestamp>,
-    held: bool,
-    paid_amount: String,
-    refunded_amount: String,
-    #[diesel(deserialize_as = order::StoredFulfilment)]
-    fulfilment: Fulfilment,
 }
 
 impl Row {
     fn entry(self) -> Result<Entry, DbError> {
         let order: Order = order::read(&self.document)?;
         let names = [&order.external_order_number, &order.external_order_id];
-        let [paid, refunded] = [&self.paid_amount, &self.refunded_amount].map(|sum| exact(sum).unwrap_or_default());
         Ok(Entry {
             external_order_id: order.external_order_id.clone(),
-            payment: badge::of_payment(order.gross(), paid, refunded),
-            is_held: self.held,
-            fulfilment: self.fulfilment,
             number: names.into_iter().flatten().next().map_or(self.order_id.as_str(), String::as_str).to_owned(),
             customer: customer(&order),
             total: order
@@ -136,10 +110,6 @@ pub fn entries(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<Ha
             excerpt,
             orders::created_at,
             orders::given_up_at,
-            orders::held,
-            orders::paid_amount,
-            orders::refunded_amount,
-            orders::fulfilment,
         )))
         .load(conn))?;
     rows.into_iter().map(|row| Ok((row.order_id.clone(), row.entry()?))).collect()
@@ -176,15 +146,23 @@ pub fn needing_attention(db: &mut Db, tenant_id: &TenantId, orders: &[Entry]) ->
     Ok(others.map(|order| order.order_id.clone()).chain(unresolved.into_iter().flatten()).collect())
 }
 
-/// Loads an order's row.
-pub fn row(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<OrderRow>, DbError> {
-    let row = orders::table.find((tenant_id, order_id));
-    Ok(on_db!(db, conn => row.select(OrderRow::as_select()).first(conn).optional())?)
+/// Adds its badges to each order of a page. Only the ledger knows what its refunds mean, and what
+/// was booked by hand, so this takes up to three queries for each.
+pub fn with_badges(db: &mut Db, tenant_id: &TenantId, orders: Vec<Entry>) -> Result<Vec<(Entry, Badges)>, DbError> {
+    let mut rows = Vec::new();
+    for entry in orders {
+        if let Some(row) = order::find(db, tenant_id, &entry.order_id)? {
+            rows.push((entry, Badges::of(&ledger::load_without_goods(db, tenant_id, &row)?)));
+        }
+    }
+    Ok(rows)
 }
 
 /// Loads an order with its lines.
 pub fn order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<(OrderRow, Order)>, DbError> {
-    row(db, tenant_id, order_id)?.map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
+    order::find(db, tenant_id, order_id)?
+        .map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order)))
+        .transpose()
 }
 
 /// The id of an operation's order.

@@ -1,6 +1,7 @@
-//! The sums below an order's lines. They are the shop's figures, and a row explains any difference
-//! between them.
+//! The sums below an order's lines. Up to the total they are the shop's figures, and a row explains
+//! any difference between them. The rest is the order's balance.
 
+use model::ledger::Balance;
 use model::money::{Currency, sum};
 use model::order::Order;
 use rust_decimal::Decimal;
@@ -16,9 +17,8 @@ pub struct Row {
     pub is_result: bool,
 }
 
-/// The rows from the subtotal to the outstanding amount, without those that are unknown.
-/// `is_due` is `false` for an order that nobody has to pay any more.
-pub fn of(order: &Order, paid: Decimal, refunded: Decimal, is_due: bool) -> Vec<Row> {
+/// The rows from the subtotal to the total, without those that are unknown.
+pub fn of(order: &Order) -> Vec<Row> {
     let taxes: Vec<_> = order.items.iter().flat_map(|line| &line.taxes).map(|tax| tax.amount).collect();
     let of_lines = if taxes.is_empty() { None } else { sum(taxes) };
     let tax = order.totals.as_ref().and_then(|totals| totals.tax).or(of_lines);
@@ -27,10 +27,8 @@ pub fn of(order: &Order, paid: Decimal, refunded: Decimal, is_due: bool) -> Vec<
     let subtotal = sum(order.items.iter().map(|line| line.total)).or(net);
     let total = order.gross();
     let rest = total.zip(subtotal).map(|(total, subtotal)| total - subtotal - tax_on_top.unwrap_or_default());
-    let outstanding = total.filter(|_| is_due).map(|total| (total - paid - refunded).max(Decimal::ZERO));
 
-    let unless_zero = |amount: Option<Decimal>| amount.filter(|amount| !amount.is_zero());
-    let rows = [
+    known([
         ("Subtotal", subtotal, false),
         ("Tax", tax_on_top, false),
         (
@@ -40,10 +38,33 @@ pub fn of(order: &Order, paid: Decimal, refunded: Decimal, is_due: bool) -> Vec<
         ),
         ("Total", total, true),
         ("Included tax", tax_included, false),
-        ("Paid", unless_zero(Some(paid)), false),
-        ("Refunded", unless_zero(Some(refunded)), false),
-        ("Outstanding", outstanding, true),
-    ];
+    ])
+}
+
+/// The rows below the total: what is left of the sale and of the payments, and who owes the
+/// difference.
+pub fn of_balance(balance: &Balance) -> Vec<Row> {
+    let deducted = |amount: Decimal| unless_zero(Some(-amount));
+    let owed = balance.owed();
+    let is_overpaid = owed.is_some_and(|owed| owed > Decimal::ZERO);
+    let net_sale = balance.net_sale().filter(|_| balance.net_sale() != balance.total);
+    let net_paid = Some(balance.net_paid()).filter(|net_paid| *net_paid != balance.paid);
+    known([
+        ("Credited", deducted(balance.credited()), false),
+        (if balance.is_cancelled { "Net sale, cancelled" } else { "Net sale" }, net_sale, true),
+        ("Paid", unless_zero(Some(balance.paid)), false),
+        ("Refunded", deducted(balance.refunded), false),
+        ("Not paid out", unless_zero(Some(balance.waived)), false),
+        ("Net paid", net_paid, true),
+        (if is_overpaid { "Owed to the customer" } else { "Outstanding" }, owed.map(|owed| owed.abs()), true),
+    ])
+}
+
+fn unless_zero(amount: Option<Decimal>) -> Option<Decimal> {
+    amount.filter(|amount| !amount.is_zero())
+}
+
+fn known<const N: usize>(rows: [(&'static str, Option<Decimal>, bool); N]) -> Vec<Row> {
     rows.into_iter().filter_map(|(label, amount, is_result)| Some(Row { label, amount: amount?, is_result })).collect()
 }
 
@@ -56,6 +77,7 @@ fn is_rounding(order: &Order, difference: Decimal) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use model::ledger::Balance;
     use model::order::Order;
     use serde_json::{Value, json};
 
@@ -66,7 +88,8 @@ mod tests {
             "customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": [line], "totals": totals
         });
         let order = Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
-        let rows = super::of(&order, paid.into(), 0.into(), true);
+        let mut rows = super::of(&order);
+        rows.extend(super::of_balance(&Balance { total: order.gross(), paid: paid.into(), ..Balance::default() }));
         rows.iter().map(|row| format!("{} {}", row.label, row.amount.normalize())).collect::<Vec<_>>().join(", ")
     }
 

@@ -1,6 +1,7 @@
 //! Loads an order's [`Ledger`] from its rows, and from what operators have booked by hand.
 
 use model::ledger::{Fulfilment, Ledger, RefundEntry};
+use model::order::Order;
 
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -14,6 +15,20 @@ use crate::store::shop::OrderKey;
 /// Loads the ledger. This takes several queries, so the caller should hold the order's lock or a
 /// snapshot.
 pub fn load(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger, DbError> {
+    let order = order::whole(db, tenant_id, row)?;
+    let mut ledger = load_money(db, tenant_id, row, order)?;
+    if row.fulfilment != Fulfilment::Open {
+        ledger.shipments = shipment::read(&shipment::of_orders(db, tenant_id, &[&row.order_id])?)?;
+    }
+    Ok(ledger)
+}
+
+/// Loads the state and the balance, for lists. The lines and shipments of an order can be megabytes.
+pub fn load_without_goods(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger, DbError> {
+    load_money(db, tenant_id, row, order::read(&row.document)?)
+}
+
+fn load_money(db: &mut Db, tenant_id: &TenantId, row: &OrderRow, order: Order) -> Result<Ledger, DbError> {
     let (paid, refunded) = row.paid_and_refunded()?;
     let mut ledger = Ledger {
         state: row.state(),
@@ -23,11 +38,8 @@ pub fn load(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger,
         awaits_payment: row.held,
         on_hold: row.on_hold,
         was_paid_in_full: row.was_paid_in_full,
-        ..Ledger::new(order::whole(db, tenant_id, row)?)
+        ..Ledger::new(order)
     };
-    if row.fulfilment != Fulfilment::Open {
-        ledger.shipments = shipment::read(&shipment::of_orders(db, tenant_id, &[&row.order_id])?)?;
-    }
     let closed = closed_issues(db, tenant_id, row)?;
     if !refunded.is_zero() {
         load_refunds(db, tenant_id, row, &closed, &mut ledger)?;
