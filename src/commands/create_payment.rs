@@ -16,7 +16,7 @@ use crate::store::payment::{self, Payment, PaymentRow};
 
 /// The payment to record.
 #[derive(Clone, Debug)]
-pub struct CreatePayment(Payment);
+pub struct CreatePayment(pub(super) Payment);
 
 impl Command for CreatePayment {
     const SPEC: Spec = Spec {

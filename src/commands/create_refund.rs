@@ -27,7 +27,7 @@ const MAX_MESSAGES_MIB: i64 = 8;
 
 /// The refund to record.
 #[derive(Clone, Debug)]
-pub struct CreateRefund(Refund);
+pub struct CreateRefund(pub(super) Refund);
 
 impl Command for CreateRefund {
     const SPEC: Spec = Spec {

@@ -32,6 +32,7 @@ pub mod precondition;
 pub mod put_order;
 pub mod put_shipment;
 pub mod put_stock;
+pub mod record_money;
 pub mod release_reservation;
 pub mod reopen_order;
 pub mod resolution;

@@ -9,6 +9,7 @@ use super::request::DeskContext;
 use super::{command, queries};
 use crate::commands::Command;
 use crate::commands::cancel_order::CancelOrder;
+use crate::commands::record_money::RecordMoney;
 use crate::commands::retry_operation::RetryOperation;
 use crate::issues::dead_letters;
 use crate::problem::{Code, Problem};
@@ -76,4 +77,13 @@ pub async fn cancel(context: DeskContext) -> Result<HttpResponse, Problem> {
     let request = command::request(Some((ORDER_ID, context.parameter())), body);
     command::submit::<CancelOrder>(&context, context.field("key"), request).await?;
     Ok(context.back("cancel"))
+}
+
+/// `POST /desk/orders/{orderId}/money`.
+pub async fn record_money(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let names = ["direction", "amount", "method", "reference", "netPaid", "reason"];
+    let body = command::object(&names.map(|name| (name, context.field(name))));
+    let request = command::request(Some((ORDER_ID, context.parameter())), body);
+    command::submit::<RecordMoney>(&context, context.field("key"), request).await?;
+    Ok(context.back("money"))
 }

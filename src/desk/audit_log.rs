@@ -58,6 +58,9 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         who: made.client_id,
         what: match &made.erp_reference {
             Some(target) if made.decision == "map" => format!("mapped to {target}"),
+            Some(amount) if matches!(made.decision.as_str(), "record payment" | "record refund") => {
+                format!("{}: {amount}", decision(&made.decision))
+            }
             Some(name) => format!("{} as {name}", decision(&made.decision)),
             None => decision(&made.decision).to_owned(),
         },

@@ -12,7 +12,7 @@ pub struct Layout {
     pub who: String,
     /// The tenant id.
     pub tenant: TenantId,
-    /// Whether the key may retry, resolve, map and pause.
+    /// Whether the key may retry, resolve, map, pause and record money.
     pub may_decide: bool,
     /// Whether the key may cancel orders and correct their addresses.
     pub may_write: bool,
@@ -42,6 +42,7 @@ const NOTICES: &[(&str, &str)] = &[
     ("saved", "Mapping saved."),
     ("unmap", "Mapping removed."),
     ("address", "Address saved. The history shows when the ERP has it."),
+    ("money", "Recorded. The history shows when the ERP has it."),
     ("pause", "Paused. It stays so until someone resumes it."),
     ("resume", "Resumed."),
 ];

@@ -12,6 +12,7 @@ use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::shop_view::{self, ShopIssuesView};
 use super::layout::Layout;
 use super::links::{Links, Sites};
+use super::money_form::MoneyForm;
 use super::queries::{self, Entry};
 use super::request::{DeskContext, ok, render};
 use super::timeline::{self, Line};
@@ -49,6 +50,7 @@ struct Page {
     may_correct: bool,
     totals: Vec<totals::Row>,
     transactions: Vec<Transaction>,
+    money_forms: Vec<MoneyForm>,
     lines: Vec<Line>,
     row: OrderRow,
     ledger: Ledger,
@@ -157,6 +159,7 @@ fn read(
         may_correct: may_change && takes_address && row.erased_at.is_none(),
         totals: totals::of(&ledger.order).into_iter().chain(totals::of_balance(&ledger.balance())).collect(),
         transactions: events.iter().filter_map(|event| Transaction::of(event, &ledger)).collect(),
+        money_forms: if layout.may_decide { MoneyForm::all(&ledger) } else { Vec::new() },
         lines: timeline::lines(events),
         layout,
         entry,

@@ -20,7 +20,7 @@ pub struct Entry<'a> {
     pub who: &'a str,
     /// The decision, as one word.
     pub decision: &'static str,
-    /// The ERP's number for an order that was found there, or the target of a mapping.
+    /// The ERP's number for an order that was found there, the target of a mapping, or an amount.
     pub erp_reference: Option<&'a str>,
     /// The reason that the operator gave.
     pub reason: Option<&'a str>,

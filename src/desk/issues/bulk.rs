@@ -157,6 +157,7 @@ fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
     let obstacle = match action {
         Action::Retry if !issue.allows_recheck => Some("There is nothing to retry. Close it when it is dealt with."),
         Action::Close if issue.is_being_retried() => Some("It is retried automatically, and closing would discard it."),
+        Action::Close if issue.is_unpaid() => Some("Closing would let it ship unpaid. Decide on the order's page."),
         Action::Retry | Action::Close => None,
     };
     Selected {

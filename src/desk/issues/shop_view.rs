@@ -5,7 +5,7 @@ use model::order::diff::{Difference, Field};
 
 use crate::db::{Db, DbError};
 use crate::desk::display::DisplayTime;
-use crate::desk::links::{Links, Sites};
+use crate::desk::links::{Links, Sites, order_path};
 use crate::desk::queries::{self, Entry};
 use crate::id::{OrderId, TenantId};
 use crate::issues::{Issue, IssueCode, ShopIssues};
@@ -73,6 +73,24 @@ impl ShopIssuesView {
     /// Whether closing it would discard a webhook that is still being retried.
     pub fn is_being_retried(&self) -> bool {
         self.open.issues.iter().any(|issue| issue.code.is_failure())
+    }
+
+    /// Whether closing it would let an underpaid order ship.
+    pub fn is_unpaid(&self) -> bool {
+        self.has(IssueCode::PaymentDue)
+    }
+
+    /// The path and the label of the form that records the money which an issue asks for.
+    pub fn money_form(&self) -> Option<(String, &'static str)> {
+        let path = format!("{}#money", order_path(self.open.order_id.as_ref()?));
+        if self.is_unpaid() {
+            return Some((path, "Record a further payment"));
+        }
+        self.has(IssueCode::PaidNotRefunded).then_some((path, "Record money returned outside the shop"))
+    }
+
+    fn has(&self, code: IssueCode) -> bool {
+        self.open.issues.iter().any(|issue| issue.code == code)
     }
 
     /// The text of each issue. Changed values are left to [`ShopIssuesView::changes`].

@@ -16,6 +16,7 @@ use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
 use support::world::{CLIENT, TENANT, World, on_either_database, on_postgres};
 
+mod balance;
 pub mod repairs;
 
 const VIEW_SCOPES: &[&str] = &["orders:read", "operations:read"];

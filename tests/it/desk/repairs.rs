@@ -26,7 +26,7 @@ impl Operator {
         Operator::with(world, ALL_SCOPES).await
     }
 
-    async fn with(world: &World, scopes: &[&str]) -> Operator {
+    pub async fn with(world: &World, scopes: &[&str]) -> Operator {
         let (browser, cookie) = signed_in(world, scopes).await;
         Operator { browser, cookie }
     }
@@ -48,7 +48,7 @@ impl Operator {
 }
 
 /// The values of a page's fields with this name.
-fn values<'a>(page: &'a str, name: &str) -> Vec<&'a str> {
+pub fn values<'a>(page: &'a str, name: &str) -> Vec<&'a str> {
     let field = format!(r#"name="{name}" value=""#);
     page.split(&field).skip(1).filter_map(|rest| rest.split('"').next()).collect()
 }
@@ -63,7 +63,7 @@ async fn buy(shop: &Caller, number: &str, items: &Value) -> String {
     shop.post("/v1/orders", number, &body).await.expect(201).json()["orderId"].as_str().expect("an id").to_owned()
 }
 
-fn decisions(world: &World) -> Vec<String> {
+pub fn decisions(world: &World) -> Vec<String> {
     let rows = world.rows("SELECT decision FROM interventions ORDER BY created_at");
     rows.iter().map(|row| row["decision"].as_str().expect("text").to_owned()).collect()
 }

@@ -1,0 +1,155 @@
+//! An order's balance in the API and at the desk, and the forms that settle it.
+
+use order_service::commands::amend_order::AmendOrder;
+use order_service::store::connection::{Connection, Destination};
+use serde_json::{Value, json};
+
+use super::VIEW_SCOPES;
+use super::repairs::{Operator, decisions, values};
+use support::http::{Caller, Response};
+use support::relay::{ManualRelay, order, remote, set, submit};
+use support::world::{TENANT, World, on_both_databases};
+
+/// A paid order of three mugs at 10.00, which the sandbox ERP has.
+struct Fixture {
+    shop: Caller,
+    operator: Operator,
+    order_id: String,
+}
+
+fn mugs(qty: u32) -> Value {
+    json!({
+        "customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": "1", "pricesIncludeTax": true,
+        "items": [{"lineId": "1", "sku": "MUG", "qty": qty, "total": qty * 10}], "totals": {"gross": qty * 10},
+    })
+}
+
+impl Fixture {
+    async fn new(world: &World) -> Fixture {
+        let shop = world.shop();
+        set(world, &Connection { url: None, ..remote(TENANT, Destination::Erp, "sandbox", "") });
+        let created = shop.post("/v1/orders", "order", &mugs(3)).await.expect(201).json();
+        let order_id = created["orderId"].as_str().expect("an id").to_owned();
+        let payment = json!({"orderId": order_id, "amount": 30, "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "payment", &payment).await.expect(201);
+        ManualRelay::new(world, &[]).drain(world).await;
+        Fixture { shop, operator: Operator::new(world).await, order_id }
+    }
+
+    async fn balance(&self) -> Value {
+        order(&self.shop, &self.order_id).await["balance"].take()
+    }
+
+    async fn page(&self) -> String {
+        self.operator.page(&format!("/desk/orders/{}", self.order_id)).await
+    }
+
+    /// Submits a form of `page`.
+    async fn record(&self, page: &str, key: &str, direction: &str, amount: &str) -> Response {
+        assert!(values(page, "direction").contains(&direction), "{page}");
+        let net_paid = values(page, "netPaid")[0];
+        let form =
+            [("key", key), ("direction", direction), ("amount", amount), ("method", "bacs"), ("netPaid", net_paid)];
+        self.operator.post(&format!("/desk/orders/{}/money", self.order_id), &form).await
+    }
+}
+
+#[track_caller]
+fn assert_shows(page: &str, texts: &[&str]) {
+    for text in texts {
+        assert!(page.contains(text), "{text}: {page}");
+    }
+}
+
+on_both_databases! {
+    async fn a_further_payment_is_recorded_once_and_releases_the_goods(world: World) {
+        let fixture = Fixture::new(&world).await;
+        assert_eq!(values(&fixture.page().await, "direction"), ["returned"]);
+        submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
+        let balance = fixture.balance().await;
+        assert_eq!([&balance["owed"], &balance["stopReason"]], ["-20", "underpaid"]);
+        assert_shows(&fixture.operator.page("/desk/orders").await, &["Payment due"]);
+        let page = fixture.page().await;
+        assert_shows(&page, &["may not ship: it was raised", "Outstanding</dt><dd>20.00 EUR", "#money"]);
+        assert_eq!(values(&page, "amount")[0], "20.00");
+
+        fixture.record(&page, "too-much", "received", "21").await.expect(409);
+        fixture.record(&page, "too-precise", "received", "1.001").await.expect(400);
+        for _double_click in 0..2 {
+            fixture.record(&page, "first", "received", "5").await.expect(303);
+        }
+        fixture.record(&page, "colleague", "received", "5").await.expect(412);
+        assert_eq!(fixture.balance().await["mayShip"], false);
+        fixture.record(&fixture.page().await, "rest", "received", "15").await.expect(303);
+
+        assert_eq!(fixture.balance().await["mayShip"], true);
+        assert_eq!(world.count("outbox WHERE kind = 'payment.received'"), 3);
+        assert_eq!(world.count("issues"), 0);
+        assert_eq!(decisions(&world), ["record payment"; 2]);
+        assert_shows(&fixture.operator.page("/desk/journal").await, &["further payment recorded: 15.00 EUR"]);
+    }
+
+    async fn money_returned_outside_the_shop_repays_before_it_credits(world: World) {
+        let mut fixture = Fixture::new(&world).await;
+        submit::<AmendOrder>(&world, &fixture.order_id, &mugs(1)).await;
+        let page = fixture.page().await;
+        assert_shows(&page, &["Refund due", "Owed to the customer</dt><dd>20.00 EUR", "Do not refund it in the shop"]);
+        assert_shows(&fixture.operator.page("/desk/stuck").await, &[&format!("{}#money", fixture.order_id)]);
+
+        fixture.record(&page, "too-much", "returned", "31").await.expect(409);
+        for _double_click in 0..2 {
+            fixture.record(&page, "first", "returned", "22").await.expect(303);
+        }
+        assert_eq!(decisions(&world), ["record refund"]);
+        assert_eq!(world.count("issues"), 0);
+        let balance = fixture.balance().await;
+        let sums = ["total", "paid", "refunded", "repaid", "credited", "netSale", "owed"].map(|name| &balance[name]);
+        assert_eq!(sums, ["10", "30", "22", "20", "2", "8", "0"]);
+        let stored = world.rows("SELECT refund_id FROM refunds");
+        let path = format!("/v1/refunds/{}", stored[0]["refund_id"].as_str().expect("an id"));
+        let refund = fixture.shop.get(&path).await.expect(200).json();
+        assert_eq!([&refund["creditedAmount"], &refund["repaidAmount"]], ["2", "20"]);
+        assert_shows(&fixture.operator.page("/desk/orders").await, &["Partly refunded"]);
+        let page = fixture.page().await;
+        assert_shows(&page, &["Net sale</dt><dd>8.00 EUR", "20.00 EUR of it repays"]);
+
+        fixture.operator = Operator::with(&world, VIEW_SCOPES).await;
+        assert!(!fixture.page().await.contains("/money"));
+        fixture.record(&page, "viewer", "returned", "1").await.expect(403);
+    }
+
+    async fn shipping_unpaid_is_a_decision_of_its_own(world: World) {
+        let fixture = Fixture::new(&world).await;
+        submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
+        let issues = fixture.operator.page("/desk/stuck").await;
+        assert_shows(&issues, &["Done: ship unpaid"]);
+        let issue_id = values(&issues, "issue")[0];
+        let bulk = [("action", "close"), ("issue", issue_id), ("reason", "tidy")];
+        fixture.operator.post("/desk/stuck/apply", &bulk).await.expect(303);
+        assert_eq!(fixture.balance().await["mayShip"], false);
+
+        let done = [("outcome", "done"), ("reason", "pays later")];
+        fixture.operator.post(&format!("/desk/deliveries/{issue_id}/resolve"), &done).await.expect(303);
+        assert_eq!(fixture.balance().await["mayShip"], true);
+        fixture.record(&fixture.page().await, "later", "received", "20").await.expect(303);
+        assert_eq!(fixture.balance().await["owed"], "0");
+    }
+
+    async fn the_order_says_when_a_refunded_piece_was_assumed_unshipped(world: World) {
+        let fixture = Fixture::new(&world).await;
+        let items = |qty: u32| json!([{"lineId": "1", "qty": qty}]);
+        let parcel = json!({"orderId": fixture.order_id, "externalShipmentId": "OUT/1", "items": items(2)});
+        fixture.shop.post("/v1/shipments", "parcel", &parcel).await.expect(201);
+        assert_eq!(fixture.balance().await["items"][0]["open"], "1");
+        assert!(!fixture.page().await.contains("We assumed"));
+
+        let refund = json!({"orderId": fixture.order_id, "amount": 10, "currency": "EUR", "items": items(1)});
+        fixture.shop.post("/v1/refunds", "refund", &refund).await.expect(201);
+        let line = json!({
+            "lineId": "1", "ordered": "3", "credited": "1", "shipped": "2", "returned": "0", "open": "0",
+            "assumedUnshipped": true,
+        });
+        assert_eq!(fixture.balance().await["items"], json!([line]));
+        assert_shows(&fixture.page().await, &["We assumed", "2 shipped", "1 credited"]);
+    }
+}
