@@ -7,6 +7,7 @@ metadata:
     app.kubernetes.io/name: order-service
 spec:
   replicas: 2
+  # Scale to zero before the upgrade to 0.3: its migration fails while an old pod runs.
   strategy:
     rollingUpdate:
       maxSurge: 1

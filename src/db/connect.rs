@@ -24,7 +24,8 @@ const DEFAULT_PARAMETERS: [(&str, &str); 7] = [
     ("keepalives_count", "2"),
     ("tcp_user_timeout", "8000"),
     ("target_session_attrs", "read-write"),
-    ("application_name", "order-service"),
+    // Versions before 0.3 have no number here, which is how a migration recognises them.
+    ("application_name", concat!("order-service/", env!("CARGO_PKG_VERSION"))),
 ];
 
 /// Server settings for every session.
@@ -221,8 +222,11 @@ mod tests {
 
     #[test]
     fn parameters_of_the_url_override_the_defaults() {
-        let others = "keepalives_idle=5&keepalives_interval=2&keepalives_count=2&tcp_user_timeout=8000&\
-                      target_session_attrs=read-write&application_name=order-service";
+        let others = concat!(
+            "keepalives_idle=5&keepalives_interval=2&keepalives_count=2&tcp_user_timeout=8000&",
+            "target_session_attrs=read-write&application_name=order-service/",
+            env!("CARGO_PKG_VERSION")
+        );
         assert_eq!(with_default_parameters("postgres://h/d"), format!("postgres://h/d?connect_timeout=3&{others}"));
         assert_eq!(
             with_default_parameters("postgres://h/d?connect_timeout=9"),

@@ -29,6 +29,12 @@ pub enum MigrateError {
          changed, try again later"
     )]
     TableInUse,
+    /// A version before 0.3 is connected from these addresses. It would credit every refund.
+    #[error(
+        "an older version is still connected from {0}, and would book refunds wrongly; nothing was changed: stop \
+         every old process, then migrate (behind PgBouncer, also run RECONNECT there)"
+    )]
+    OldVersionRunning(String),
     /// The service's tables are in a schema outside the search path. New ones would hide them.
     #[error(
         "this role's tables are in the schema {0}, which is not in its search_path; fix the search_path, or set \
@@ -89,7 +95,7 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
 }
 
 /// Like [`migrate`], for a process that does not serve the database. It does not upgrade a SQLite
-/// file while an older version serves it, because that process would fail every write from then on.
+/// file while an older version serves it, because that process would misread the new schema.
 ///
 /// # Errors
 /// [`OpenError::AlreadyServed`] in that case, and those of [`migrate`].
@@ -218,8 +224,22 @@ const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid 
     AND NOT EXISTS (SELECT FROM unnest('{orders,payments,refunds,shipments}'::text[]) AS name \
     WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'u'))";
 
+/// Where the sessions of versions before 0.3 come from, or NULL. Those of another installation's
+/// role do not count. If the URL gives this version their name, the name says nothing.
+const OLD_SESSIONS: &str = "(SELECT string_agg(DISTINCT coalesce(host(client_addr), 'an unknown address'), ', ') \
+    FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'order-service' \
+    AND application_name <> current_setting('application_name') \
+    AND has_table_privilege(usesysid, to_regclass('orders'), 'INSERT'))";
+
+/// On SQLite, the lock of the serving process has this effect.
+fn reject_old_sessions(conn: &mut PgConnection) -> Result<(), MigrateError> {
+    let addresses: Option<String> = diesel::select(sql::<Nullable<Text>>(OLD_SESSIONS)).get_result(conn)?;
+    addresses.map_or(Ok(()), |addresses| Err(MigrateError::OldVersionRunning(addresses)))
+}
+
 fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
     let applied = with_migration_lock(conn, |conn| {
+        reject_old_sessions(conn)?;
         // All requests queue behind a migration that waits for a table, and a backup can hold one
         // for hours. An autovacuum yields only after `deadlock_timeout`, one second.
         conn.batch_execute("SET LOCAL lock_timeout = '1500ms'")?;

@@ -32,7 +32,7 @@ async fn orders_are_stored_over_tls_and_the_certificate_is_verified() {
         let shop = Caller::new(service.address(), Some(issue_api_key(&database, TENANT, CLIENT, SCOPES)));
         shop.post("/v1/orders", key, &smallest()).await.expect(201);
         let sessions = "SELECT DISTINCT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) \
-            WHERE application_name = 'order-service'";
+            WHERE application_name LIKE 'order-service/%'";
         assert_eq!(database.rows(sessions), [json!({"ssl": true})]);
         let (status, log) = service.terminate();
         assert!(status.success(), "{status}: {log}");

@@ -66,6 +66,27 @@ fn a_sqlite_file_is_not_upgraded_while_the_old_version_serves_it() {
     assert!(migrations() > before);
 }
 
+#[test]
+fn postgres_is_not_upgraded_while_an_old_version_is_connected() {
+    let database = Database::empty(Dialect::Postgres);
+    database.execute(include_str!("upgrade/postgres.sql"));
+    let migrations = || database.count("__diesel_schema_migrations");
+    let before = migrations();
+    let old = Database::guest(database.url());
+    old.execute("SET application_name = 'order-service'");
+    let output = support::process::run(database.url(), &["migrate"], &[]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("an older version"), "{output:?}");
+    let mut start = Process::spawn(database.url(), &[]);
+    assert!(!start.wait().success() && start.log().contains("an older version"), "{}", start.log());
+    assert_eq!(migrations(), before);
+
+    old.execute("SET application_name = 'psql'");
+    let url = config(database.url(), &[]).database;
+    let _new_replica = Db::open(&url).expect("the database opens");
+    migrate(&url).expect("other clients and this version do not count");
+    assert!(migrations() > before);
+}
+
 #[tokio::test]
 async fn stored_responses_replay_byte_for_byte() {
     for dialect in DIALECTS {
