@@ -1,17 +1,18 @@
 //! The audit after every run: the shop's journal, the database and the ERP must agree.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::environment::Environment;
+use crate::environment::{Environment, TENANT};
 use crate::http;
 use crate::progress::poll_until;
 use crate::shop::journal::{self, Entry};
 use crate::shop::{Shop, TIMEOUT, stored_response};
 
+mod edits;
 mod rows;
 
 /// How long the service may take to recover, and to deliver everything to the ERP.
@@ -30,7 +31,11 @@ pub struct Findings {
     pub replays: u64,
     /// Shipments that the shop has to show.
     pub shipments: u64,
-    /// Extra orders (in the database or the ERP) and extra shipments (at the shop).
+    /// Refunds that the ERP has to show.
+    pub refunds: u64,
+    /// Orders that were reduced, refunded, cancelled and reopened in their shop.
+    pub edited: u64,
+    /// Extra orders, refunds and messages (in the database or the ERP) and shipments (at the shop).
     pub duplicates: u64,
     /// Intents without a response, and responses whose effect is missing in the database or the
     /// ERP.
@@ -44,6 +49,15 @@ pub struct Findings {
 impl Findings {
     fn wrong(&mut self, what: impl Into<String>) {
         self.wrong.push(what.into());
+    }
+
+    /// Reports duplicated or lost effects.
+    fn expect_count(&mut self, what: &str, found: usize, wanted: usize) {
+        if found != wanted {
+            self.duplicates += found.saturating_sub(wanted) as u64;
+            self.lost += wanted.saturating_sub(found) as u64;
+            self.wrong(format!("{what}: {found}, not {wanted}"));
+        }
     }
 
     /// Reports a violation unless the count is zero.
@@ -67,6 +81,8 @@ pub fn audit(env: &mut Environment, shop: &Shop) -> Findings {
     rows::orders_are_the_intents(&database, &completed, &mut findings);
     rows::no_partial_effects(&database, &completed, &mut findings);
     the_erp_has_each_order_once(env, &mut findings);
+    the_erp_has_each_refund_once(env, &mut findings);
+    edits::each_step_has_one_effect(env, &mut findings);
     the_shop_has_each_shipment_once(env, &completed, &mut findings);
     responses_are_replayed(env, shop, &completed, &mut findings);
     rows::no_transaction_is_open(&database, &mut findings);
@@ -166,10 +182,11 @@ fn responses_are_replayed(env: &Environment, shop: &Shop, completed: &[&Entry], 
 /// The ERP has each order exactly once, unless it was withdrawn before delivery.
 fn the_erp_has_each_order_once(env: &Environment, findings: &mut Findings) {
     let mut made = env.erp.orders();
-    let orders = env.database().rows(
+    let orders = env.database().rows(&format!(
         "SELECT o.reference AS reference, o.status AS status, m.state AS state FROM orders o \
-         JOIN outbox m ON m.tenant_id = o.tenant_id AND m.order_id = o.order_id AND m.kind = 'order.created'",
-    );
+         JOIN outbox m ON m.tenant_id = o.tenant_id AND m.order_id = o.order_id AND m.kind = 'order.created' \
+         WHERE o.tenant_id = '{TENANT}'"
+    ));
     for order in orders {
         let reference = text(&order, "reference");
         let documents = made.remove(reference).unwrap_or(0);
@@ -190,6 +207,23 @@ fn the_erp_has_each_order_once(env: &Environment, findings: &mut Findings) {
     for reference in made.keys() {
         findings.duplicates += 1;
         findings.wrong(format!("{reference}: the ERP has it, and the service has not"));
+    }
+}
+
+/// The ERP has as many refunds of each order as the database.
+fn the_erp_has_each_refund_once(env: &Environment, findings: &mut Findings) {
+    let stored = env.database().rows(&format!(
+        "SELECT o.reference AS reference FROM refunds r \
+         JOIN orders o ON o.tenant_id = r.tenant_id AND o.order_id = r.order_id WHERE r.tenant_id = '{TENANT}'"
+    ));
+    findings.refunds = stored.len() as u64;
+    let stored = by(&stored, "reference");
+    let booked = env.erp.refunds();
+    let references: BTreeSet<&str> = booked.iter().map(String::as_str).chain(stored.keys().copied()).collect();
+    for reference in references {
+        let found = booked.iter().filter(|other| *other == reference).count();
+        let wanted = stored.get(reference).map_or(0, Vec::len);
+        findings.expect_count(&format!("{reference}: refunds in the ERP"), found, wanted);
     }
 }
 

@@ -67,6 +67,31 @@ const ROWS: &[Corruption] = &[
     },
 ];
 
+/// These need a refund through the API, and an edited order.
+const AFTER_THE_SALE: &[Corruption] = &[
+    Corruption {
+        statement: "INSERT INTO refunds (tenant_id, refund_id, order_id, client_id, operation_id, document, created_at) \
+            SELECT tenant_id, 'ref_twice', order_id, client_id, operation_id, document, created_at FROM refunds",
+        undo: "DELETE FROM refunds WHERE refund_id = 'ref_twice'",
+        said: "2 rows of refunds, and 1 responses",
+    },
+    Corruption {
+        statement: r#"UPDATE refunds SET split = replace(split, '"repaid":"10"', '"repaid":"1"')"#,
+        undo: r#"UPDATE refunds SET split = replace(split, '"repaid":"1"', '"repaid":"10"')"#,
+        said: r#"credited is "14", not "5""#,
+    },
+    Corruption {
+        statement: "UPDATE outbox SET kind = 'order.amended' WHERE kind = 'order.reopened'",
+        undo: "UPDATE outbox SET kind = 'order.reopened' WHERE payload LIKE '%order.reopened%'",
+        said: "order.amended messages: 2, not 1",
+    },
+    Corruption {
+        statement: "UPDATE outbox SET state = 'withdrawn' WHERE kind = 'order.reopened'",
+        undo: "UPDATE outbox SET state = 'delivered' WHERE kind = 'order.reopened'",
+        said: "order.reopened messages: 0, not 1",
+    },
+];
+
 /// Panics if the audit reports a good run, or misses a corruption.
 pub fn audit_detects_corruption(seed: u64) {
     let mut env = Environment::set(&BASELINE, &BASELINE.topologies[0], seed, Promise::Resend);
@@ -78,13 +103,7 @@ pub fn audit_detects_corruption(seed: u64) {
     }
     let said = |env: &mut Environment| audit(env, &shop).wrong.join("\n");
     assert_eq!(said(&mut env), "", "a good run is good");
-    let database = env.database();
-    for Corruption { statement, undo, said: wanted } in ROWS {
-        database.execute(statement);
-        let found = said(&mut env);
-        assert!(found.contains(wanted), "after {statement}: {found}");
-        database.execute(undo);
-    }
+    audit_detects_each(ROWS, &mut env, &shop);
     let file = env.erp.file().to_owned();
     let documents = fs::read_to_string(&file).expect("the ERP has its file");
     let (first, others) = documents.split_once('\n').expect("the ERP has an order");
@@ -100,6 +119,7 @@ pub fn audit_detects_corruption(seed: u64) {
     fs::write(&file, &documents).expect("the directory is ours");
     assert_eq!(said(&mut env), "", "every corruption was undone");
     audit_detects_lost_or_duplicate_shipment(&mut env, &shop);
+    audit_detects_wrong_refunds_and_edits(&mut env, &shop);
     shop.journal.intend(&Intent::smallest("never sent"));
     let found = audit(&mut env, &shop);
     assert!(found.lost == 1 && found.wrong == ["never sent: no response"], "{found:?}");
@@ -121,6 +141,38 @@ fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) 
     for (shown, wanted) in [(before, (1, 0)), (format!("{after}order.shipped\tparcel\tkey\n"), (0, 1)), (after, (0, 0))]
     {
         fs::write(&file, shown).expect("the directory is ours");
+        let found = audit(env, shop);
+        assert_eq!((found.lost, found.duplicates), wanted, "{found:?}");
+    }
+}
+
+fn audit_detects_each(corruptions: &[Corruption], env: &mut Environment, shop: &Shop) {
+    let database = env.database();
+    for Corruption { statement, undo, said } in corruptions {
+        database.execute(statement);
+        let found = audit(env, shop).wrong.join("\n");
+        assert!(found.contains(said), "after {statement}: {found}");
+        database.execute(undo);
+    }
+}
+
+fn audit_detects_wrong_refunds_and_edits(env: &mut Environment, shop: &Shop) {
+    let front = env.front.address();
+    let file = env.erp.file().to_owned();
+    let before = fs::read_to_string(&file).expect("the ERP has its file");
+    let order = env.database().rows("SELECT order_id FROM orders").remove(0);
+    let order_id = order["order_id"].as_str().expect("an id");
+    shop.execute(&Intent::payment("payment", order_id, "RUB"), front, "worker");
+    shop.execute(&Intent::refund("refund", order_id, "RUB"), front, "worker");
+    env.editing_shop.sell_and_edit(front, &env.addresses()).expect("every step has its effect");
+    let found = audit(env, shop);
+    assert!(found.wrong.is_empty() && found.refunds == 1 && found.edited == 1, "{found:?}");
+    audit_detects_each(AFTER_THE_SALE, env, shop);
+
+    let after = fs::read_to_string(&file).expect("the ERP has its file");
+    let twice = format!("{after}refund.created\t{}\tkey\n", env.erp.refunds()[0]);
+    for (booked, wanted) in [(before, (1, 0)), (twice, (0, 1)), (after, (0, 0))] {
+        fs::write(&file, booked).expect("the directory is ours");
         let found = audit(env, shop);
         assert_eq!((found.lost, found.duplicates), wanted, "{found:?}");
     }

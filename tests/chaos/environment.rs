@@ -5,10 +5,12 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
+use std::sync::Arc;
 
 use tempfile::TempDir;
 
 use crate::dns::{self, Dns};
+use crate::edits::EditingShop;
 use crate::erp::{Erp, Promise};
 use crate::network;
 use crate::nginx::Nginx;
@@ -20,6 +22,7 @@ use support::lossy_proxy::LossyProxy;
 use support::ports::free_port;
 use support::process::{self, Process, signal};
 use support::proxy::Proxy;
+use support::woocommerce;
 
 /// The PostgreSQL database of every run.
 pub const DATABASE: &str = "orders";
@@ -75,6 +78,8 @@ pub struct Environment {
     pub volume: Option<Volume>,
     /// The API key of the shop.
     pub api_key: String,
+    /// The shop of a second tenant.
+    pub editing_shop: Arc<EditingShop>,
     /// What the ERP guarantees.
     pub promise: Promise,
     sqlite: Option<String>,
@@ -109,7 +114,7 @@ impl Environment {
         let dns = (topology.with == With::Dns).then(Dns::cover);
         let host = if dns.is_some() { dns::ERP } else { "127.0.0.1" };
         let hook = format!("http://{host}:{}/hooks", erp_proxy.address().port());
-        let api_key = prepare(&place.url, &hook, promise);
+        let (api_key, editing_shop) = prepare(&place.url, &hook, promise);
         let mut services: Vec<Service> = (0..topology.processes)
             .map(|number| Service::new(Task::Serve, &place.url, topology, home.path(), number))
             .collect();
@@ -135,6 +140,7 @@ impl Environment {
             servers: place.servers,
             volume: place.volume,
             api_key,
+            editing_shop: Arc::new(editing_shop),
             promise,
             sqlite: place.sqlite,
             home,
@@ -217,10 +223,10 @@ impl Storage {
     }
 }
 
-/// Migrates the database, makes the shop's API key and connects the ERP and the shop, all by the
+/// Migrates the database, makes the shop's API key and connects the ERPs and the shops, all by the
 /// program itself.
-fn prepare(url: &str, hook: &str, promise: Promise) -> String {
-    let settings = [SECRET, ("ORDERS_ERP_ALLOW_PRIVATE", "on")];
+fn prepare(url: &str, hook: &str, promise: Promise) -> (String, EditingShop) {
+    let settings = [SECRET, woocommerce::SECRET, ("ORDERS_ERP_ALLOW_PRIVATE", "on")];
     let run = |arguments: &[&str]| {
         let done = process::run(url, arguments, &settings);
         assert!(done.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
@@ -231,14 +237,14 @@ fn prepare(url: &str, hook: &str, promise: Promise) -> String {
     let webhook = ["--kind", "webhook", "--url", hook, "--secret-env", SECRET.0, "--unknown-outcome", promise.word()];
     run(&[&["erp", "set", "--tenant", TENANT], &webhook[..]].concat());
     run(&[&["shop", "tell", "--tenant", TENANT, "--channel", CHANNEL], &webhook[..]].concat());
-    api_key
+    (api_key, EditingShop::connect(run))
 }
 
 impl Service {
     fn new(task: Task, url: &str, topology: &Topology, home: &Path, number: usize) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-        let own =
-            [SECRET, ("ORDERS_BIND", &address.to_string())].map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let own = [SECRET, woocommerce::SECRET, ("ORDERS_BIND", &address.to_string())]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut settings: Vec<(String, String)> =
             SETTINGS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain(own).collect();
         let mut set = |name: &str, value: String| {

@@ -78,6 +78,12 @@ impl Erp {
         orders
     }
 
+    /// The order's reference of every refund that it has booked, including duplicates.
+    pub fn refunds(&self) -> Vec<String> {
+        let refunds = read_journal(&self.file).into_iter().filter(|document| document.kind == "refund.created");
+        refunds.map(|refund| refund.reference).collect()
+    }
+
     /// The external id of every shipment that the shop has recorded, including duplicates.
     pub fn parcels(&self) -> Vec<String> {
         let shipments = read_journal(&self.file).into_iter().filter(|document| document.kind == "order.shipped");

@@ -16,6 +16,7 @@ mod audit_self_test;
 mod contention;
 mod disruptions;
 mod dns;
+mod edits;
 mod environment;
 mod erp;
 mod greedy;
@@ -143,12 +144,14 @@ fn round(arguments: &Arguments, seed: u64, report: &mut Report, in_time: impl Fn
             }
             let (counts, findings) = (&outcome.counts, &outcome.findings);
             println!(
-                "{} on {name}, seed {seed}: {} disruptions, {:?} network faults, {} intents, {} shipments, {} sent, {} failed ({} by a 5xx), recovery {:.1?}, took {:.1?}: {}",
+                "{} on {name}, seed {seed}: {} disruptions, {:?} network faults, {} intents, {} shipments, {} refunds, {} edited orders, {} sent, {} failed ({} by a 5xx), recovery {:.1?}, took {:.1?}: {}",
                 scenario.name,
                 outcome.disruptions,
                 outcome.broken,
                 findings.intents,
                 findings.shipments,
+                findings.refunds,
+                findings.edited,
                 counts.sent,
                 counts.failed,
                 counts.unavailable,

@@ -24,6 +24,9 @@ use crate::shop::{End, Shop};
 /// A run that makes no progress for this long has hung.
 const LIMIT: Duration = Duration::from_mins(3);
 
+/// How many orders are being edited at a time.
+const EDITORS: usize = 3;
+
 /// How large a run is.
 #[derive(Clone, Copy)]
 pub struct Scale {
@@ -80,14 +83,15 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     let progress = Arc::new(Progress::default());
     let shop = Shop::new(Journal::begin(env.home()), Arc::clone(&progress), seed, &env.api_key);
     let mut outcome = Outcome::default();
-    let mut violations = Vec::new();
-    match scenario.workload {
-        Workload::Orders(workers) => {
-            trade(scenario, &mut env, &shop, scale.families, workers, &mut rng, &mut outcome);
+    let mut violations = match scenario.workload {
+        Workload::Orders(workers) => trade(scenario, &mut env, &shop, scale.families, workers, &mut rng, &mut outcome),
+        Workload::Contention(contention) => contention(&env, &shop, scale.contention),
+        Workload::Greedy(overload) => {
+            let (figures, violations) = overload(&env, &shop, scale.contention);
+            outcome.figures = figures;
+            violations
         }
-        Workload::Contention(contention) => violations = contention(&env, &shop, scale.contention),
-        Workload::Greedy(overload) => (outcome.figures, violations) = overload(&env, &shop, scale.contention),
-    }
+    };
     outcome.counts = progress.counts();
     outcome.findings = audit::audit(&mut env, &shop);
     outcome.broken = [&env.front, &env.erp_proxy].map(|proxy| proxy.faults() as u64);
@@ -104,7 +108,8 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     outcome
 }
 
-/// Runs the shop, with the disruptions spread evenly over the run, each after a random delay.
+/// Runs both shops, with the disruptions spread evenly over the run, each after a random delay.
+/// Returns the edits that had no effect.
 fn trade(
     scenario: &Scenario,
     env: &mut Environment,
@@ -113,12 +118,21 @@ fn trade(
     workers: usize,
     rng: &mut Rng,
     outcome: &mut Outcome,
-) {
+) -> Vec<String> {
     let front = env.front.address();
-    // A lookup cannot show whether a payment arrived, so it would rightly become a dead letter.
+    // A lookup cannot show whether a payment or refund arrived, so it would become a dead letter.
     let pays = env.promise == Promise::Resend;
     let disruptions = if scenario.disruptions.is_empty() { 0 } else { scenario.max_disruptions };
-    thread::scope(|scope| {
+    let editing_shop = Arc::clone(&env.editing_shop);
+    let direct = env.addresses();
+    let edit = || loop {
+        editing_shop.sell_and_edit(front, &direct)?;
+        if shop.progress.counts().over {
+            return Ok::<(), String>(());
+        }
+    };
+    let violations = thread::scope(|scope| {
+        let editors: Vec<_> = (0..EDITORS).map(|_| scope.spawn(edit)).collect();
         scope.spawn(|| shop.trade(front, families, workers, pays));
         for number in 1..=disruptions {
             let due = (families * number / (disruptions + 1)) as u64;
@@ -131,10 +145,12 @@ fn trade(
             outcome.recovery = outcome.recovery.max(gone.elapsed());
             outcome.disruptions += 1;
         }
+        editors.into_iter().filter_map(|editor| editor.join().expect("an editor does not panic").err()).collect()
     });
     if disruptions == 0 {
         outcome.recovery = shop.progress.counts().longest;
     }
+    violations
 }
 
 /// Every process becomes ready without a restart, and executes a new command.

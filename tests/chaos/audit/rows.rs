@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Findings, by, text};
+use crate::edits;
 use crate::progress::poll_until;
 use crate::shop::journal::Entry;
 use support::database::{Database, Dialect};
@@ -57,6 +58,11 @@ const PARTIAL_EFFECTS: [(&str, &str); 11] = [
     ("messages that are dead letters or were rejected", "outbox WHERE state NOT IN ('delivered', 'withdrawn')"),
 ];
 
+/// The condition for rows that the journal must explain. Webhooks are not in it.
+fn journalled() -> String {
+    format!("tenant_id <> '{}'", edits::TENANT)
+}
+
 /// Counts the rows of a `FROM` clause.
 pub fn count(database: &Database, from: &str) -> i64 {
     database.rows(&format!("SELECT count(*) AS found FROM {from}"))[0]["found"].as_i64().unwrap_or(-1)
@@ -64,11 +70,12 @@ pub fn count(database: &Database, from: &str) -> i64 {
 
 /// Each intent has a claim whose stored response is the one received, and there is no other claim.
 pub fn claims_are_the_intents(database: &Database, completed: &[&Entry], findings: &mut Findings) {
-    let rows = database.rows(
+    let rows = database.rows(&format!(
         "SELECT c.command AS command, c.idempotency_key AS name, p.reply_status AS status, p.reply_body AS body, \
          p.reply_location AS location FROM claims c LEFT JOIN operations p \
-         ON p.tenant_id = c.tenant_id AND p.operation_id = c.operation_id",
-    );
+         ON p.tenant_id = c.tenant_id AND p.operation_id = c.operation_id WHERE c.{}",
+        journalled()
+    ));
     let mut claims: HashMap<(&str, &str), &Value> =
         rows.iter().map(|row| ((text(row, "command"), text(row, "name")), row)).collect();
     for entry in completed {
@@ -92,7 +99,7 @@ pub fn claims_are_the_intents(database: &Database, completed: &[&Entry], finding
 
 /// Each intent that got 201 has exactly one order, marked with its key. No other order exists.
 pub fn orders_are_the_intents(database: &Database, completed: &[&Entry], findings: &mut Findings) {
-    let mut rows = database.rows("SELECT order_id, document, status FROM orders");
+    let mut rows = database.rows(&format!("SELECT order_id, document, status FROM orders WHERE {}", journalled()));
     for row in &mut rows {
         let document: Value = serde_json::from_str(text(row, "document")).unwrap_or_default();
         row["mark"] = document["externalOrderNumber"].clone();
@@ -123,10 +130,12 @@ pub fn no_partial_effects(database: &Database, completed: &[&Entry], findings: &
     for (what, from) in PARTIAL_EFFECTS {
         findings.none(what, count(database, from));
     }
-    for (command, table) in [("payments.create", "payments"), ("reservations.create", "reservations")] {
+    for (command, table) in
+        [("payments.create", "payments"), ("refunds.create", "refunds"), ("reservations.create", "reservations")]
+    {
         let made =
             completed.iter().filter(|entry| entry.command == command && entry.responses[0].status == 201).count();
-        let there = count(database, table);
+        let there = count(database, &format!("{table} WHERE {}", journalled()));
         if i64::try_from(made).is_ok_and(|made| made != there) {
             findings.wrong(format!("{there} rows of {table}, and {made} responses with 201"));
         }

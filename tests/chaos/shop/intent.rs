@@ -1,4 +1,4 @@
-//! The shop's commands: realistic orders, some followed by a payment, shipment or cancellation.
+//! The shop's commands: realistic orders, some then paid, refunded, shipped or cancelled.
 
 use serde_json::{Value, json};
 
@@ -41,6 +41,7 @@ enum Follows {
     Nothing,
     SameOrderUnderAnotherKey,
     Payment,
+    Refund,
     Cancel,
     Shipment,
 }
@@ -74,6 +75,17 @@ impl Intent {
             method: "POST",
             path: "/v1/payments".to_owned(),
             body: body.to_string(),
+        }
+    }
+
+    /// A refund of one unit of the order's currency. It has no external id: the key alone guards it.
+    pub fn refund(key: &str, order_id: &str, currency: &str) -> Self {
+        Self {
+            key: key.to_owned(),
+            command: "refunds.create",
+            method: "POST",
+            path: "/v1/refunds".to_owned(),
+            body: json!({"orderId": order_id, "amount": 1, "currency": currency}).to_string(),
         }
     }
 
@@ -140,6 +152,7 @@ impl Family {
             0..8 if has_identity => Follows::SameOrderUnderAnotherKey,
             8..23 if pays => Follows::Payment,
             23..33 => Follows::Cancel,
+            33..41 if pays => Follows::Refund,
             33..58 => {
                 body["channel"] = CHANNEL.into();
                 Follows::Shipment
@@ -154,13 +167,12 @@ impl Family {
         let made: Value = serde_json::from_str(&response.body).ok().filter(|_| response.status == 201)?;
         let order_id = made["orderId"].as_str()?;
         let key = |what: &str| format!("{}-{what}", self.order.key);
+        let currency = self.order_body["currency"].as_str()?.to_uppercase();
         match self.follows {
             Follows::Nothing => None,
             Follows::SameOrderUnderAnotherKey => Some(Intent::create(&key("again"), &self.order_body)),
-            Follows::Payment => {
-                let currency = self.order_body["currency"].as_str()?.to_uppercase();
-                Some(Intent::payment(&key("paid"), order_id, &currency))
-            }
+            Follows::Payment => Some(Intent::payment(&key("paid"), order_id, &currency)),
+            Follows::Refund => Some(Intent::refund(&key("refunded"), order_id, &currency)),
             Follows::Shipment => Some(Intent::shipment(&key("shipped"), order_id)),
             Follows::Cancel => Some(Intent::cancel(&key("cancelled"), order_id)),
         }
