@@ -24,7 +24,7 @@ pub fn follow_advice(world: &mut World) {
 
 fn is_by_hand(code: IssueCode) -> bool {
     use IssueCode as C;
-    matches!(code, C::ChangeRejected | C::RefundDeleted | C::RefundNotSent | C::PaymentNotSent)
+    matches!(code, C::ChangeRejected | C::RefundDeleted | C::RefundNotSent | C::PaymentMismatch)
 }
 
 fn follow(world: &mut World, issue: &Issue) {

@@ -12,6 +12,7 @@ use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueList, State};
 use order_service::order::decision::{self, Decision};
+use order_service::problem::Code;
 use order_service::workers::erp_sync::plan as erp_plan;
 use order_service::workers::inbox::plan::{self, Action, EventFacts, EventKind, Facts, OurOrder, ShopFacts, Step};
 use rust_decimal::Decimal;
@@ -160,7 +161,10 @@ impl Service {
             match actions.iter().find(|action| !matches!(action, Action::Raise(_))) {
                 Some(Action::Submit(step, body)) => {
                     let rejection = self.submit(step, body).err();
-                    let rejection = rejection.map(|why| plan::Rejection { code: None, detail: format!("{why:?}") });
+                    let rejection = rejection.map(|why| plan::Rejection {
+                        code: matches!(why, Rejection::Overpayment(_)).then_some(Code::Overpayment),
+                        detail: format!("{why:?}"),
+                    });
                     facts.results.commands.push((step.clone(), rejection));
                     assert!(facts.results.commands.len() < 100, "the plan does not end");
                 }

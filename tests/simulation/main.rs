@@ -18,8 +18,9 @@ use std::num::NonZero;
 use std::ops::Range;
 use std::thread;
 
-use generator::Sequence;
+use generator::{Event, Sequence, Step, Webhook};
 use in_memory::Bug;
+use oracle::Difference::TooFewGoods;
 use oracle::Violation;
 use world::World;
 
@@ -28,13 +29,23 @@ fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>)
     for step in &sequence.steps {
         world.play(*step);
     }
-    world.settle();
-    let mut verdict = oracle::check_issues(&world);
-    if verdict.is_ok() && sequence.setup.has_clerk {
-        clerk::follow_advice(&mut world);
-        verdict = oracle::check_agreement(&world);
+    let mut verdict = judge(&mut world, sequence.setup.has_clerk);
+    // A delivery that lacks goods is reported when it has left.
+    if let Err(Violation::Silence(TooFewGoods) | Violation::AdviceFails(TooFewGoods)) = verdict {
+        world.play(Step { event: Event::ShipAll, webhook: Webhook::Once, erp_lags: false });
+        verdict = judge(&mut world, sequence.setup.has_clerk);
     }
     (world, verdict)
+}
+
+fn judge(world: &mut World, has_clerk: bool) -> Result<(), Violation> {
+    world.settle();
+    oracle::check_issues(world)?;
+    if has_clerk {
+        clerk::follow_advice(world);
+        oracle::check_agreement(world)?;
+    }
+    Ok(())
 }
 
 /// Simplifies a failing sequence for as long as it keeps failing.
