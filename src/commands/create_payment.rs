@@ -3,7 +3,7 @@
 
 use model::ledger::Event;
 
-use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
+use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order};
 use crate::body::Body;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -35,6 +35,7 @@ impl Command for CreatePayment {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the payments of one order, so each sees the earlier ones.
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
+        reject_cancelled(tx, &order)?;
         if order.state().takes_payments() {
             self.reject_duplicate(tx, &order)?;
         }
@@ -71,6 +72,16 @@ impl Command for CreatePayment {
 #[must_use]
 pub fn payment_path(payment_id: &str) -> String {
     format!("/v1/payments/{payment_id}")
+}
+
+/// An API client learns from the rejection that it has to return the money. A shop's webhook learns
+/// nothing, so its payment is recorded, and becomes an issue.
+fn reject_cancelled(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
+    if order.state().is_cancelled() && !is_from_inbox(tx)? {
+        let detail = "The order is cancelled; it accepts no payments.";
+        return Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into());
+    }
+    Ok(())
 }
 
 impl CreatePayment {

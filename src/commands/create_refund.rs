@@ -1,17 +1,17 @@
 //! `refunds.create`: records money returned to the customer. The refund, the order's refunded
 //! amount and the outbox message for the ERP commit together.
 
-use model::ledger::Event;
+use model::ledger::{Event, Ledger};
 use sha2::{Digest, Sha256};
 
-use super::{Command, Method, Spec, cause, lock_order};
-use crate::body::Body;
+use super::{Command, Method, Spec, cause, is_from_inbox, lock_order};
+use crate::body::{Body, Violations, code};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::json::Json;
-use crate::order::Update;
+use crate::order::{Update, ledger};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::OrderRow;
@@ -53,7 +53,9 @@ impl Command for CreateRefund {
 
         let refund_id = self.refund_id(&tx.request.tenant_id, &order);
         let event = Event::Refunded(refund_id.clone(), self.0.clone());
-        let update = Update::new(tx.db, &tx.request.tenant_id, &order, event)?;
+        let ledger = ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+        self.reject_unknown_lines(tx, &ledger)?;
+        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, &order, ledger, event)?;
         let row = RefundRow {
             tenant_id: tx.request.tenant_id.clone(),
             refund_id: refund_id.clone(),
@@ -115,6 +117,22 @@ impl CreateRefund {
         let problem = Problem::about_order(Code::DuplicateRefund, detail, &order.order_id);
         let links: Links = problem.links.clone().with("refund", refund_path(&existing.refund_id));
         Err(Problem { links, ..problem }.into())
+    }
+
+    /// A repayment may name the line whose removal it repays.
+    fn reject_unknown_lines(&self, tx: &mut Tx<'_>, ledger: &Ledger) -> Result<(), CommandError> {
+        let mut violations = Violations::default();
+        for (index, item) in self.0.items.iter().enumerate() {
+            if ledger.order.line(&item.line_id).is_none() && !ledger.lowered_lines.contains(&item.line_id) {
+                let message = "The order has no line with this lineId.";
+                violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
+            }
+        }
+        if violations.is_empty() || is_from_inbox(tx)? {
+            Ok(())
+        } else {
+            Err(Problem::invalid(violations.into_vec()).into())
+        }
     }
 
     /// Rejects this refund if the order has too many.

@@ -11,8 +11,8 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
-use crate::store::audit_log;
 use crate::store::order::{self, OrderRow, Status};
+use crate::store::{audit_log, shop};
 
 pub mod amend_order;
 pub mod cancel_order;
@@ -94,6 +94,12 @@ fn lock_order(tx: &mut Tx<'_>, order_id: &OrderId) -> Result<OrderRow, CommandEr
     tx.extend_lock_timeout()?;
     let order = order::lock(tx.db, &tx.request.tenant_id, order_id)?;
     Ok(order.ok_or_else(order::not_found)?)
+}
+
+/// Whether the inbox submitted the command. It reports money that has moved, and unlike an API
+/// client it cannot correct a request that is rejected.
+fn is_from_inbox(tx: &mut Tx<'_>) -> Result<bool, CommandError> {
+    Ok(shop::find(tx.db, &tx.request.tenant_id, &tx.request.client_id)?.is_some())
 }
 
 /// The output of a command that changed an existing order.

@@ -47,7 +47,7 @@ pub fn decide(before: &Ledger, event: &Event, erp: Capabilities) -> Result<Decis
         Event::RefundDeleted(_) => erp.withdraws_refunds.then_some(MessageType::RefundWithdrawn),
         Event::State(_) | Event::Shipped(_) | Event::Fulfilled | Event::Returned(_) => None,
     };
-    let ends_wait = before.awaits_payment && !ledger.awaits_payment;
+    let ends_wait = before.awaits_payment && !ledger.awaits_payment && !ledger.state.is_cancelled();
     Ok(Decision {
         message,
         releases_hold: ends_wait || (moves_stop && ledger.stop().is_none()),

@@ -30,7 +30,10 @@ pub fn load_without_goods(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> 
 
 fn load_money(db: &mut Db, tenant_id: &TenantId, row: &OrderRow, order: Order) -> Result<Ledger, DbError> {
     let (paid, refunded) = row.paid_and_refunded()?;
+    let lowered_lines = serde_json::from_str(row.lowered_lines.as_deref().unwrap_or("[]"))
+        .map_err(|_| DbError::Bug(format!("the lowered lines of order {} cannot be read", row.order_id)))?;
     let mut ledger = Ledger {
+        lowered_lines,
         state: row.state(),
         paid,
         returns: row.returned.as_deref().map(order::read).transpose()?,

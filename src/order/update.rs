@@ -4,7 +4,6 @@ use model::ledger::{Event, Ledger, OrderState, RefundEntry, Rejection, StateEven
 
 use super::decision::{self, Decision};
 use super::ledger;
-use crate::body::{Violations, code};
 use crate::connectors::{self, Capabilities, MessageType, Notice, RefundNotice};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -100,14 +99,11 @@ impl<'a> Update<'a> {
             }
             (Event::Refunded(refund_id, _), _) => {
                 let (refund, earlier) = ledger.refunds.split_last().expect("the event has added it");
-                let notice = Notice::RefundCreated(RefundNotice { refund_id, refund, earlier, order });
-                return outbox::enqueue_refund(db, cause, self.row, notice);
+                Notice::RefundCreated(RefundNotice { refund_id, refund, earlier, order })
             }
             (Event::RefundDeleted(refund_id), _) => {
                 let refund = self.before.refund(refund_id).expect("the event has removed it");
-                let notice =
-                    Notice::RefundWithdrawn(RefundNotice { refund_id, refund, earlier: &ledger.refunds, order });
-                return outbox::enqueue_refund(db, cause, self.row, notice);
+                Notice::RefundWithdrawn(RefundNotice { refund_id, refund, earlier: &ledger.refunds, order })
             }
             (_, MessageType::OrderAmended) => {
                 Notice::OrderAmended { order, previous: &self.before.order, releases_hold: *releases_hold }
@@ -152,14 +148,7 @@ fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {
         Rejection::RefundTooHigh(rest) => {
             (Code::RefundTooHigh, format!("Only {} {currency} can still be refunded.", rest.normalize()))
         }
-        Rejection::UnknownLines(positions) => {
-            let mut violations = Violations::default();
-            for index in positions {
-                let message = "The order has no line with this lineId.";
-                violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
-            }
-            return Problem::invalid(violations.into_vec());
-        }
+
         Rejection::UnknownRefund => (Code::OrderClosed, "The order has no such refund.".to_owned()),
         Rejection::AlreadyShipped => {
             (Code::OrderNotReplaceable, "The order has already shipped, in part or in full.".to_owned())

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
+use model::ledger::OrderState;
 use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
@@ -18,7 +19,7 @@ use crate::idempotency::{RequestContext, Retention, operation};
 use crate::json::Json;
 use crate::on_db;
 use crate::store::connection::Destination;
-use crate::store::order::{FIRST_VERSION, OrderRow, Status, reference};
+use crate::store::order::{FIRST_VERSION, OrderRow, reference};
 use crate::telemetry::trace::traceparent;
 
 /// The command that causes a message.
@@ -46,7 +47,8 @@ pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
 /// Enqueues a message to the ERP behind the order's earlier ones. Returns `false` and writes
 /// nothing if no ERP gets this order.
 pub fn enqueue_notice(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: Notice<'_>) -> Result<bool, DbError> {
-    let is_wanted = goes_to_erp(db, cause, order)?;
+    // A reopening is queued only for a sale that may exist.
+    let is_wanted = matches!(notice, Notice::OrderReopened { .. }) || goes_to_erp(db, cause, order)?;
     if is_wanted {
         let message_type = notice.message_type();
         let to = if message_type.is_refund() { Destination::Refunds } else { Destination::Erp };
@@ -56,19 +58,15 @@ pub fn enqueue_notice(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: N
 }
 
 /// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was when
-/// the order arrived: such an order stays `accepted` without a pending export.
+/// the order arrived: such an order stays `accepted` without a pending export. Nor does it if the
+/// order ended before its export.
 fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
-    Ok(cause.has_erp && (order.status != Status::Accepted || has_open_export(db, cause.tenant_id, &order.order_id)?))
-}
-
-/// Enqueues a refund or its withdrawal, which waits until the ERP has the order. Returns `false`
-/// and writes nothing if no ERP has the order or will get it.
-pub fn enqueue_refund(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: Notice<'_>) -> Result<bool, DbError> {
-    let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.has_open_rejection();
-    if is_over && !was_exported(db, cause.tenant_id, order)? {
-        return Ok(false);
+    match order.state() {
+        _ if !cause.has_erp => Ok(false),
+        OrderState::Accepted => has_open_export(db, cause.tenant_id, &order.order_id),
+        OrderState::Cancelled(_) | OrderState::Abandoned => was_exported(db, cause.tenant_id, order),
+        _ => Ok(true),
     }
-    enqueue_notice(db, cause, order, notice)
 }
 
 /// Whether an order that has since been cancelled or rejected ever reached the ERP.

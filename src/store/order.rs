@@ -239,6 +239,8 @@ pub struct OrderRow {
     pub was_paid_in_full: bool,
     /// Its [`Returns`](model::ledger::Returns), as JSON.
     pub returned: Option<String>,
+    /// The `lineId`s that edits have lowered after its payment, as JSON.
+    pub lowered_lines: Option<String>,
     /// Its version when it was last reopened. Derived idempotency keys include it, so that a second
     /// cancellation is not mistaken for a retry of the first.
     pub reopened_version: Option<i64>,

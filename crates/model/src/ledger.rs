@@ -3,6 +3,8 @@
 //! Whatever happens to an order is an [`Event`], and [`Ledger::apply`] is the only way from one
 //! ledger to the next. `docs/lifecycle.md` explains the rules.
 
+use std::collections::BTreeSet;
+
 use rust_decimal::Decimal;
 
 use crate::order::{LineKind, Order, OrderLine};
@@ -37,6 +39,8 @@ pub struct Ledger {
     pub paid_ahead: Decimal,
     /// Its refunds, oldest first.
     pub refunds: Vec<RefundEntry>,
+    /// The `lineId`s that edits have lowered after the payment.
+    pub lowered_lines: BTreeSet<String>,
     /// Its shipments, oldest first.
     pub shipments: Vec<Shipment>,
     /// Its returns, if the ERP has reported any.
@@ -89,8 +93,7 @@ pub enum Rejection {
     Overpayment(Decimal),
     /// Only this much can still be refunded.
     RefundTooHigh(Decimal),
-    /// The refund's items at these positions name no line of the order.
-    UnknownLines(Vec<usize>),
+
     /// The order has no such refund.
     UnknownRefund,
     /// Goods have left, so the order cannot be replaced.
@@ -126,6 +129,7 @@ impl Ledger {
             paid: Decimal::ZERO,
             paid_ahead: Decimal::ZERO,
             refunds: Vec::new(),
+            lowered_lines: BTreeSet::new(),
             shipments: Vec::new(),
             returns: None,
             fulfilment: Fulfilment::Open,
@@ -361,19 +365,15 @@ impl Ledger {
         if self.state.is_cancelled() {
             self.paid = self.paid.max(amount);
         }
+        self.awaits_payment &= !self.balance().is_paid();
         self.paid_ahead = (amount - self.paid).max(Decimal::ZERO);
     }
 
     fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), Rejection> {
         self.check_currency(&refund.currency)?;
         let balance = self.balance();
-        let mut entry = RefundEntry::new(Some(id.to_owned()), refund.clone(), &balance, &self.order);
-        // A repayment may name the line whose removal it repays.
-        let is_unknown = |index: &usize| self.order.line(&refund.items[*index].line_id).is_none();
-        let unknown: Vec<usize> = (0..refund.items.len()).filter(is_unknown).collect();
-        if !unknown.is_empty() && entry.split.repaid.is_zero() {
-            return Err(Rejection::UnknownLines(unknown));
-        }
+        let mut entry = self.split(Some(id.to_owned()), refund.clone());
+
         if refund.amount > balance.refundable() {
             return Err(Rejection::RefundTooHigh(balance.refundable()));
         }

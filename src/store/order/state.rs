@@ -85,6 +85,7 @@ pub fn save_state(
     now: Timestamp,
 ) -> Result<(), DbError> {
     let given_up_at = (ledger.state == OrderState::Abandoned).then(|| row.given_up_at.unwrap_or(now));
+    let lowered_lines = (!ledger.lowered_lines.is_empty()).then(|| serde_json::json!(ledger.lowered_lines).to_string());
     let values = (
         orders::status.eq(Status::from(ledger.state)),
         orders::cancelled_by.eq(ledger.state.cancelled_by().map(CancelledBy::as_str)),
@@ -96,6 +97,7 @@ pub fn save_state(
         orders::on_hold.eq(ledger.on_hold),
         orders::was_paid_in_full.eq(ledger.was_paid_in_full),
         orders::returned.eq(ledger.returns.as_ref().map(|returns| returns.to_json().to_string())),
+        orders::lowered_lines.eq(lowered_lines),
         orders::version.eq(row.version + 1),
         orders::updated_at.eq(now),
     );

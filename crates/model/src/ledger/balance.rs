@@ -16,7 +16,7 @@ pub struct Balance {
     pub refunded: Decimal,
     /// The part of `refunded` that returned an overpayment.
     pub repaid: Decimal,
-    /// The part of `refunded` that moved no money, because it had not been paid. It is a credit.
+    /// The part of `refunded` that moved no money, because it had not been paid.
     pub waived: Decimal,
     /// Whether the order is cancelled. That changes no other field, so it can be reopened.
     pub is_cancelled: bool,
@@ -87,7 +87,7 @@ impl Balance {
 
     /// What was paid beyond the total, and is not repaid yet.
     pub(super) fn overpaid(&self) -> Decimal {
-        self.as_active().owed().unwrap_or_default().max(Decimal::ZERO)
+        self.as_active().owed().filter(|_| !self.paid.is_zero()).unwrap_or_default().max(Decimal::ZERO)
     }
 
     fn as_active(&self) -> Balance {

@@ -1,9 +1,9 @@
-//! Divides each refund into a credit and a repayment. [`Balance`] says how much is repaid; this
+//! Divides each refund into a credit and a repayment. The balance says how much is repaid; this
 //! file says by which refund, and which of its quantities then no longer count.
 
 use rust_decimal::Decimal;
 
-use super::{Balance, Ledger};
+use super::Ledger;
 use crate::body::{List, Text, UnsignedDecimal};
 use crate::order::{MAX_LINES, Order};
 use crate::refund::{Refund, RefundedLine};
@@ -14,7 +14,7 @@ crate::body! {
     pub struct Split {
         /// The part that returns an overpayment. The rest is a credit.
         repaid: UnsignedDecimal<15, 6>,
-        /// The part of the credit that moved no money.
+        /// The part of the refund that moved no money.
         waived: UnsignedDecimal<15, 6>,
         /// The refund's lines, as far as they are credited.
         items: List<RefundedLine, 0, MAX_LINES>,
@@ -38,22 +38,6 @@ pub struct RefundEntry {
 }
 
 impl RefundEntry {
-    /// Splits a refund that follows `balance`.
-    pub(super) fn new(id: Option<String>, refund: Refund, balance: &Balance, order: &Order) -> RefundEntry {
-        let after = balance.with_refund(refund.amount);
-        let split = Split {
-            repaid: Decimal::ZERO,
-            waived: after.waived - balance.waived,
-            items: refund.items.clone(),
-            returns: Vec::new(),
-            assumed_unshipped: Vec::new(),
-        };
-        let mut entry = RefundEntry { id, refund, split };
-        entry.split.items.retain(|item| order.line(&item.line_id).is_some());
-        entry.repay(after.repaid - balance.repaid, order);
-        entry
-    }
-
     /// The amount of its credit note.
     #[must_use]
     pub fn credited(&self) -> Decimal {
@@ -74,15 +58,10 @@ impl RefundEntry {
         (self.credited() - for_goods).max(Decimal::ZERO)
     }
 
-    /// The part of the credit that moved money. Only that can become a repayment.
-    fn repayable(&self) -> Decimal {
-        self.credited() - self.split.waived
-    }
-
     /// Turns up to `limit` of the credit into a repayment, and returns how much. The lines shrink
     /// until the remaining credit covers them, those with quantities last.
     fn repay(&mut self, limit: Decimal, order: &Order) -> Decimal {
-        let amount = limit.min(self.repayable());
+        let amount = limit.min(self.credited());
         if amount <= Decimal::ZERO {
             return Decimal::ZERO;
         }
@@ -96,8 +75,10 @@ impl RefundEntry {
             let before = value(item, order);
             let cut = excess.min(before);
             if cut > Decimal::ZERO {
-                // Whole pieces stay whole.
-                item.qty = ((before - cut) / before * item.qty).round_dp(item.qty.normalize().scale());
+                // A piece counts only if the credit covers all of it, give or take the shop's rounding.
+                let covered = (before - cut + Decimal::new(2, order.minor_digits())).min(before);
+                let qty = (covered / before * item.qty).trunc_with_scale(item.qty.normalize().scale());
+                item.qty = if cut == before { Decimal::ZERO } else { qty };
                 item.amount = Some(before - cut);
                 excess -= cut;
             }
@@ -132,13 +113,45 @@ fn value(item: &RefundedLine, order: &Order) -> Decimal {
 }
 
 impl Ledger {
+    /// Splits a further refund. Goods of a line that no edit has lowered are not what was overpaid, so
+    /// they stay a credit, as they would if the refund had come before the edit.
+    pub(super) fn split(&self, id: Option<String>, refund: Refund) -> RefundEntry {
+        let before = self.balance();
+        let after = before.with_refund(refund.amount);
+        // Version 0.2 did not record which lines it lowered.
+        let is_lowered =
+            |item: &RefundedLine| self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id);
+        let mut items = refund.items.clone();
+        // A line that the order has never had may come with an edit that is still to be applied.
+        items.retain(|item| self.order.line(&item.line_id).is_some() || !self.lowered_lines.contains(&item.line_id));
+        items.sort_by_key(|item| after.repaid > before.repaid && !is_lowered(item));
+        let other_goods = items.iter().filter(|item| !item.qty.is_zero() && !is_lowered(item));
+        let for_other_goods: Decimal = other_goods.map(|item| value(item, &self.order)).sum();
+        let repaid = (after.repaid - before.repaid).min(refund.amount - for_other_goods);
+        let split = Split {
+            repaid: Decimal::ZERO,
+            waived: after.waived - before.waived,
+            items,
+            returns: Vec::new(),
+            assumed_unshipped: Vec::new(),
+        };
+        let mut entry = RefundEntry { id, refund, split };
+        entry.repay(repaid, &self.order);
+        entry
+    }
+
     /// After an edit: goods that were refunded, and are now also struck from the order, count once.
     pub(super) fn repay_struck_goods(&mut self, previous: &Order) {
         let mut overpaid = self.balance().overpaid();
-        for line in &previous.items {
+        // Before the payment they do not, because the shop then charges the total less all refunds.
+        for line in previous.items.iter().filter(|_| !self.paid.is_zero()) {
             let Some(line_id) = &line.line_id else { continue };
-            let mut struck = line.qty - self.order.line(line_id).map_or(Decimal::ZERO, |line| line.qty);
-            for entry in self.refunds.iter_mut().rev().filter(|entry| entry.repayable() > Decimal::ZERO) {
+            let now = self.order.line(line_id);
+            let mut struck = line.qty - now.map_or(Decimal::ZERO, |line| line.qty);
+            if struck > Decimal::ZERO || now.is_some_and(|now| now.total < line.total) {
+                self.lowered_lines.insert(line_id.clone());
+            }
+            for entry in self.refunds.iter_mut().rev() {
                 let (qty, amount) = entry.remove_goods(line_id, struck, previous);
                 struck -= qty;
                 overpaid -= entry.repay(amount.min(overpaid), previous);
@@ -173,7 +186,7 @@ impl Ledger {
         let mut places = Vec::new();
         for (place, (id, refund)) in refunds {
             let balance = self.balance();
-            let mut entry = RefundEntry::new(id, refund, &balance, &self.order);
+            let mut entry = self.split(id, refund);
             let unpaid = balance.payable().filter(|_| !self.was_paid_in_full).unwrap_or_default();
             entry.split.waived = entry.split.waived.max(unpaid.min(entry.credited()));
             // The likeliest repayment is split first, but the entries stay oldest first.

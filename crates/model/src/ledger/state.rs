@@ -110,10 +110,10 @@ impl OrderState {
         matches!(self, OrderState::Confirmed | OrderState::CancelDeclined(_))
     }
 
-    /// Whether it takes payments. It does while it is being cancelled, because the ERP may decline.
+    /// Whether it takes payments. One that crosses a cancellation has arrived all the same.
     #[must_use]
     pub fn takes_payments(self) -> bool {
-        !matches!(self, OrderState::Rejected | OrderState::Abandoned | OrderState::Cancelled(_))
+        !matches!(self, OrderState::Rejected | OrderState::Abandoned)
     }
 
     /// Whether it is cancelled, and the ERP can no longer decline.

@@ -69,8 +69,12 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
         ("pay 100, edit 5 1, refund 30, refund 5, delete 30", [0, 5, 65, 30, 5]),
         ("pay 100, refund 10 mug 1, ship 7, return 1", [0, 10, 90, 0, 0]),
         ("pay 100, ship 7, return 1, refund 10 mug 1", [0, 10, 90, 0, 1]),
+        ("pay 100, edit 8 0, refund 20 mug 2", [0, 20, 60, 20, 6]),
+        ("pay 100, edit 7 1, refund 7, refund 10 mug 1", [10, 7, 83, 0, 7]),
+        ("cancel, pay 100", [0, 0, 0, 100, 8]),
         ("refund 10, pay 90", [0, 10, 90, 0, 8]),
-        ("refund 10, pay 90, edit 5 1", [0, 10, 60, 30, 5]),
+        ("refund 10, pay 90, edit 5 1", [10, 0, 70, 20, 5]),
+        ("refund 20 book 1, pay 80, edit 8 0", [20, 0, 80, 0, 8]),
         ("refund 10 later, pay 100", [0, 10, 90, 0, 8]),
         ("refund 10, pay 90, cancel", [0, 10, 0, 90, 8]),
         ("pay 100, cancel, refund 10, reopen", [0, 10, 90, 0, 8]),
@@ -89,7 +93,6 @@ fn limits_follow_the_balance() {
         ("refund 10, pay 100", Rejection::Overpayment(90.into())),
         ("pay 100, edit 5 1, refund 30, edit 7 1, pay 21", Rejection::Overpayment(20.into())),
         ("pay 100, edit 5 1, refund 101", Rejection::RefundTooHigh(100.into())),
-        ("pay 100, refund 10 vase 1", Rejection::UnknownLines(vec![0])),
         ("pay 100, cancel, refund 100, reopen", Rejection::RefundedInFull),
     ] {
         assert_eq!(play(steps).err(), Some(rejection), "{steps}");

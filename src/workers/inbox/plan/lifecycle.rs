@@ -65,7 +65,7 @@ impl Plan<'_> {
             self.raise(Issue::new(code));
         }
         let cancels = is_cancelled || is_called_off;
-        // A cancelled order accepts no payment, so the payment goes first.
+        // The payment goes first, because an ERP may not take it for a cancelled sale.
         if !(cancels && ours.ledger.state == OrderState::Rejected) {
             self.pay(ours, refunds);
         }

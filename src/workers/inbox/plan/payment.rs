@@ -1,12 +1,12 @@
 //! The payment of an order. A shop order is paid once, as a whole.
 
-use connector::shop::{ShopPayment, ShopRefund, Stage};
+use connector::shop::{ShopPayment, ShopRefund};
 use model::ledger::OrderState;
 use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::refunds::Refunds;
-use super::{Facts, OurOrder, Plan, Step};
+use super::{OurOrder, Plan, Step};
 use crate::db;
 use crate::issues::{Issue, IssueCode, State};
 use crate::money::{Currency, exact};
@@ -38,18 +38,11 @@ impl Plan<'_> {
         match ours.ledger.state {
             _ if amount <= Decimal::ZERO && !is_uncertain => {}
             OrderState::Cancelled(_) if ours.erased || !self.is_payment_news() => {}
-            OrderState::Cancelled(_) => {
-                let issue =
-                    if is_uncertain { Issue::new(IssueCode::PaymentNotSent) } else { issue(IssueCode::PaymentNotSent) };
-                self.raise(issue.detail("The order is cancelled here, and the customer may want the money back."));
-            }
+
             OrderState::Abandoned => {}
             _ if is_uncertain => self.raise(Issue::new(IssueCode::PaymentAwaitingRefund)),
             OrderState::Rejected => self.raise(issue(IssueCode::PaymentAwaitingOrder)),
-            OrderState::Accepted
-            | OrderState::Confirmed
-            | OrderState::Cancelling(_)
-            | OrderState::CancelDeclined(_) => {
+            _ => {
                 // The ledger takes a refund that follows the payment for money that was returned.
                 let mut unpaid = gross - amount;
                 for refund in &refunds.ready {
@@ -112,10 +105,9 @@ impl Plan<'_> {
     }
 
     fn is_payment_news(&self) -> bool {
-        let Facts { previous, current, .. } = self.facts;
-        previous.as_ref().is_none_or(|previous| previous.payment.is_none())
+        self.facts.previous.as_ref().is_none_or(|previous| previous.payment.is_none())
             || self.has(IssueCode::PaymentAwaitingRefund)
-            || (self.has(IssueCode::PaymentAwaitingOrder) && current.stage == Stage::Purchased)
+            || self.has(IssueCode::PaymentAwaitingOrder)
     }
 }
 
