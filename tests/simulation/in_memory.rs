@@ -45,6 +45,8 @@ pub struct Service {
     /// Whether the shop has yet to be told of a cancellation.
     pub announces_cancellation: bool,
     pub version: i64,
+    /// The version for which the inbox has last planned.
+    pub checked_version: i64,
     pub now: Timestamp,
     pub erp: Capabilities,
     is_exported: bool,
@@ -64,6 +66,7 @@ impl Service {
             outbox: Vec::new(),
             announces_cancellation: false,
             version: 1,
+            checked_version: 0,
             now: Timestamp::default(),
             erp,
             is_exported: false,
@@ -155,7 +158,9 @@ impl Service {
             ..Facts::default()
         };
         let raised = loop {
-            facts.ours = Some(self.our_order());
+            if facts.ours.as_ref().is_none_or(|ours| ours.version != self.version) {
+                facts.ours = Some(self.our_order());
+            }
             facts.issues.clone_from(&self.issues.0);
             let actions = plan::plan(&facts);
             match actions.iter().find(|action| !matches!(action, Action::Raise(_))) {
@@ -175,6 +180,7 @@ impl Service {
             }
         };
         self.store_issues(raised);
+        self.checked_version = self.version;
         if self.bug == Some(Bug::CancelsWhenMarkedRefunded) && self.snapshot.stage == Stage::Refunded {
             let _ = self.submit(&Step::Cancel(self.reopened_version), "");
         }

@@ -18,6 +18,8 @@ pub struct World {
     pub sale: Option<Sale>,
     pub tick: i64,
     late: Vec<Snapshot>,
+    /// The order's version and its sale when the workers last came to rest.
+    at_rest: (i64, Option<Sale>),
 }
 
 impl World {
@@ -28,7 +30,14 @@ impl World {
         } else {
             Capabilities { reopens: true, ..Capabilities::default() }
         };
-        World { service: Service::new(&shop, erp, bug), shop, sale: None, tick: 0, late: Vec::new() }
+        World {
+            service: Service::new(&shop, erp, bug),
+            shop,
+            sale: None,
+            tick: 0,
+            late: Vec::new(),
+            at_rest: (0, None),
+        }
     }
 
     pub fn play(&mut self, Step { event, webhook, erp_lags }: Step) {
@@ -98,6 +107,9 @@ impl World {
 
     /// Runs the relay, the poll of the ERP and the inbox's rechecks until they find nothing to do.
     fn run_workers(&mut self) {
+        if self.at_rest.0 == self.service.version && self.at_rest.1 == self.sale {
+            return;
+        }
         for _ in 0..20 {
             let version = self.service.version;
             let had_issues = self.service.wants_recheck();
@@ -114,10 +126,11 @@ impl World {
                 // A reopening cannot be seen without a snapshot of the cancellation before it.
                 self.poll_shop();
             }
-            if had_issues || self.service.wants_recheck() {
+            if self.service.checked_version != self.service.version && (had_issues || self.service.wants_recheck()) {
                 self.service.recheck(&self.shop);
             }
             if self.service.version == version {
+                self.at_rest = (version, self.sale.clone());
                 return;
             }
         }
