@@ -207,7 +207,7 @@ on_either_database! {
         }
         world.database().execute("UPDATE orders SET status = 'cancelled' WHERE external_order_id = '1001'");
         recover(&world).await;
-        assert!(has_only(&world, "payment_not_sent"));
+        assert!(has_only(&world, "paid_not_refunded"));
     }
 
     async fn shipping_after_a_queued_deletion_is_an_issue(world: World) {

@@ -41,12 +41,12 @@ on_either_database! {
         for hour in [8, 9] {
             shop.send_order(&at(hour, "processing", true)).await;
             work(&world, &inbox).await;
-            assert!(has_only(&world, "payment_not_sent"));
+            assert!(has_only(&world, "paid_not_refunded"));
         }
         close_all(&world);
         shop.send_order(&at(10, "cancelled", true)).await;
         work(&world, &inbox).await;
-        assert_eq!((codes(&world), world.count("payments")), (Vec::new(), 0));
+        assert_eq!((codes(&world), world.count("payments")), (Vec::new(), 1));
     }
 
     async fn payments_and_refunds_overtaken_by_deletion_still_apply(world: World) {
@@ -155,7 +155,7 @@ on_either_database! {
         shop.send_order(&at(9, "processing", true)).await;
         world.database().execute("UPDATE orders SET status = 'cancelled'");
         work(&world, &inbox).await;
-        assert_eq!(codes(&world), ["order_reopened", "payment_not_sent"]);
+        assert_eq!(codes(&world), ["order_reopened", "paid_not_refunded"]);
     }
 
     async fn a_correction_survives_a_rejected_cancellation(world: World) {

@@ -198,7 +198,7 @@ on_either_database! {
         assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["41", "accepted", "12.5"])], 1));
     }
 
-    async fn overtaken_payment_issue_survives_the_next_event(world: World) {
+    async fn a_payment_that_its_cancellation_has_overtaken_is_recorded(world: World) {
         let api = Scripted::<Api>::start();
         let shop = poll::connect(&world, &api);
         shop.send_order(&order("12c", json!({"payment_method": "bacs", "date_paid_gmt": null}))).await;
@@ -209,8 +209,8 @@ on_either_database! {
         api.script("/wp-json/wc/v3/orders/41/refunds", &[Action::Page(503)]);
         poll(&world).await;
         poll(&world).await;
-        assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["41", "cancelled", "0"])], 1));
-        assert!(has_only(&world, "payment_not_sent"), "{:?}", codes(&world));
+        assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["41", "cancelled", "12.5"])], 1));
+        assert_eq!(codes(&world), Vec::<String>::new());
     }
 
     async fn a_refund_that_cannot_be_sent_is_an_issue_while_its_cause_lasts(world: World) {
