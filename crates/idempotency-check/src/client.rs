@@ -1,5 +1,6 @@
 //! Builds requests from the options, and sends them.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::{fs, io};
 
@@ -18,8 +19,18 @@ pub struct Request {
     pub key: Option<String>,
     pub body: String,
     pub credential: Credential,
-    /// Whether it goes to `--other-url`.
-    pub to_other_url: bool,
+    pub target: Target,
+}
+
+/// Where a request goes.
+#[derive(Clone, Copy)]
+pub enum Target {
+    /// The URL under test.
+    Main,
+    /// `--second-instance`.
+    SecondInstance,
+    /// The `--other-url` with this index.
+    Other(usize),
 }
 
 /// The credential that a request carries.
@@ -59,22 +70,38 @@ fn is_header_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':')
 }
 
+fn read_template(path: &Path) -> Result<String, Error> {
+    fs::read_to_string(path).map_err(|cause| Error::Options(format!("cannot read {}: {cause}", path.display())))
+}
+
+fn validate_urls(options: &Options) -> Result<(), Error> {
+    let mistake = match options.other_urls.as_slice() {
+        [_, _, _, ..] => "pass --other-url at most twice",
+        [one, other] if one == other => "the two --other-url must differ",
+        [other] if *other == options.url => "--other-url must differ from the URL",
+        [] | [_] if options.other_body.is_some() => "--other-body needs --other-url twice",
+        _ if options.second_instance.as_ref() == Some(&options.url) => "--second-instance must differ from the URL",
+        _ => return Ok(()),
+    };
+    Err(Error::Options(mistake.to_owned()))
+}
+
 /// The API under test. Threads can share it.
 pub struct Client<'a> {
     options: &'a Options,
     endpoint: Endpoint,
-    other_endpoint: Option<Endpoint>,
+    second_instance: Option<Endpoint>,
+    other_endpoints: Vec<Endpoint>,
     headers: Vec<Header>,
     other_auth: Option<Header>,
     template: String,
+    other_template: Option<String>,
     next_number: AtomicU32,
 }
 
 impl<'a> Client<'a> {
     /// Validates the options. It sends nothing.
     pub fn new(options: &'a Options) -> Result<Self, Error> {
-        let template = fs::read_to_string(&options.body)
-            .map_err(|cause| Error::Options(format!("cannot read {}: {cause}", options.body.display())))?;
         let headers: Vec<Header> = options.headers.iter().map(|line| Header::parse(line)).collect::<Result<_, _>>()?;
         for name in [&options.key_header, "Content-Length", "Transfer-Encoding", "Connection"] {
             if headers.iter().any(|header| header.is(name)) {
@@ -90,16 +117,17 @@ impl<'a> Client<'a> {
                 return Err(Error::Options("--other-auth must differ from the credential in -H".to_owned()));
             }
         }
-        if options.other_url.as_ref() == Some(&options.url) {
-            return Err(Error::Options("--other-url must differ from the URL".to_owned()));
-        }
+        validate_urls(options)?;
+        let resolve = |url| Endpoint::resolve(url, options);
         Ok(Self {
             options,
-            endpoint: Endpoint::resolve(&options.url, options)?,
-            other_endpoint: options.other_url.as_ref().map(|url| Endpoint::resolve(url, options)).transpose()?,
+            endpoint: resolve(&options.url)?,
+            second_instance: options.second_instance.as_ref().map(resolve).transpose()?,
+            other_endpoints: options.other_urls.iter().map(resolve).collect::<Result<_, _>>()?,
             headers,
             other_auth,
-            template,
+            template: read_template(&options.body)?,
+            other_template: options.other_body.as_deref().map(read_template).transpose()?,
             // A random start keeps the payloads of two runs apart.
             next_number: AtomicU32::new(100_000 + Uuid::new_v4().as_fields().0 % 800_000),
         })
@@ -115,20 +143,28 @@ impl<'a> Client<'a> {
 
     /// A request with a new key and a new payload.
     pub fn new_request(&self) -> Request {
+        self.new_request_to(Target::Main)
+    }
+
+    pub fn new_request_to(&self, target: Target) -> Request {
+        let template = match (target, &self.other_template) {
+            (Target::Other(_), Some(other)) => other,
+            _ => &self.template,
+        };
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         Request {
             key: Some(Uuid::new_v4().to_string()),
-            body: self.template.replace(PLACEHOLDER, &number.to_string()),
+            body: template.replace(PLACEHOLDER, &number.to_string()),
             credential: Credential::Own,
-            to_other_url: false,
+            target,
         }
     }
 
     pub fn endpoint(&self, request: &Request) -> &Endpoint {
-        if request.to_other_url {
-            self.other_endpoint.as_ref().expect("the rule has checked for --other-url")
-        } else {
-            &self.endpoint
+        match request.target {
+            Target::Main => &self.endpoint,
+            Target::SecondInstance => self.second_instance.as_ref().expect("the rule has checked for the option"),
+            Target::Other(index) => &self.other_endpoints[index],
         }
     }
 

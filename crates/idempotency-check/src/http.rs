@@ -170,11 +170,6 @@ impl Response {
     pub fn is_temporary(&self) -> bool {
         matches!(self.status, 408 | 409 | 423 | 425 | 429 | 500..)
     }
-
-    /// The beginning of the body, on one line.
-    pub fn excerpt(&self) -> String {
-        excerpt(&String::from_utf8_lossy(&self.body))
-    }
 }
 
 /// The beginning of `text`, on one line and without terminal escape codes.

@@ -17,7 +17,7 @@ pub use hooks::{Hook, Hooks, shell};
 pub use options::Options;
 pub use report::{Exchange, Finding, Group, Report, Verdict};
 
-use rules::{CONTROL, RULES};
+use rules::{CONTROL, RULES, TWO_INSTANCES};
 use session::{Interrupt, Session};
 
 /// Why the checker could not reach a verdict. It says nothing about the API's idempotency.
@@ -38,7 +38,7 @@ pub enum Error {
         cause: String,
     },
     /// The API did not accept a request that should be valid.
-    #[error("the API rejected a valid request with {status}. Check the URL, the body and the headers.\n{body}")]
+    #[error("the API rejected a valid request with {status}. Check the URL, the body and the headers. It said: {body}")]
     Rejected {
         /// The status code of the response.
         status: u16,
@@ -59,7 +59,8 @@ pub enum Error {
 /// number of finished rules, their total and the next rule's id.
 ///
 /// # Errors
-/// Anything that prevents a verdict, such as an unreachable URL or a rejected body.
+/// Anything that prevents every verdict, such as an unreachable URL or a rejected body. An error
+/// after the control costs only its rule, which gets [`Verdict::Error`].
 pub fn check(options: &Options, hooks: &Hooks<'_>, progress: impl Fn(usize, usize, &str)) -> Result<Report, Error> {
     let ids: Vec<_> = RULES.iter().map(|rule| rule.id).collect();
     if let Some(unknown) = options.only.iter().find(|id| !ids.contains(&id.as_str())) {
@@ -75,14 +76,14 @@ pub fn check(options: &Options, hooks: &Hooks<'_>, progress: impl Fn(usize, usiz
         let result = if findings.first().is_some_and(|control| control.verdict != Verdict::Passed) {
             Err(Interrupt::NotTested("the control failed".to_owned()))
         } else {
-            session.begin_rule()?;
-            (rule.test)(&mut session)
+            session.reset_effects().map_err(Interrupt::Error).and_then(|()| (rule.test)(&mut session))
         };
         let (verdict, detail) = match result {
             Ok(detail) => (Verdict::Passed, detail),
             Err(Interrupt::Failed(detail)) => (Verdict::Failed, detail),
             Err(Interrupt::NotTested(detail)) => (Verdict::NotTested, detail),
-            Err(Interrupt::Error(error)) => return Err(error),
+            Err(Interrupt::Error(error)) if rule.id == CONTROL => return Err(error),
+            Err(Interrupt::Error(error)) => (Verdict::Error, error.to_string()),
         };
         findings.push(Finding {
             id: rule.id,
@@ -91,6 +92,8 @@ pub fn check(options: &Options, hooks: &Hooks<'_>, progress: impl Fn(usize, usiz
             verdict,
             detail,
             harm: rule.harm,
+            likely_cause: rule.likely_cause,
+            optional: rule.id == TWO_INSTANCES && options.second_instance.is_none(),
             evidence: session.take_evidence(),
         });
     }

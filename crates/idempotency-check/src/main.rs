@@ -12,7 +12,10 @@ const AFTER_HELP: &str = "\
 Example:
   idempotency-check http://127.0.0.1:8080/v1/orders --body order.json -H 'Authorization: Bearer TOKEN'
 
-Exit codes: 0 no safety rule failed, 1 a safety rule failed, 2 no verdict because of an error.";
+Exit codes: 0 no safety rule failed, 1 a safety rule failed, 2 an error prevented a verdict.";
+
+/// The exit code after an error.
+const NO_VERDICT: u8 = 2;
 
 #[derive(Parser)]
 #[command(version, about, long_about = None, after_help = AFTER_HELP)]
@@ -36,7 +39,7 @@ struct Cli {
     #[arg(long, value_name = "COMMAND", requires = "fail")]
     recover: Option<String>,
 
-    /// Also exit with 1 if a safety rule was not tested
+    /// Also exit with 1 if a safety rule was not tested. It does not demand --second-instance
     #[arg(long)]
     strict: bool,
 
@@ -54,7 +57,7 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error}");
-            ExitCode::from(2)
+            ExitCode::from(NO_VERDICT)
         }
     }
 }
@@ -82,7 +85,11 @@ fn run(cli: &Cli) -> Result<ExitCode, Box<dyn std::error::Error>> {
 
     print(cli, &report)?;
     let has = |verdict| !report.safety_rules(verdict).is_empty();
-    Ok(if has(Verdict::Failed) || (cli.strict && has(Verdict::NotTested)) {
+    Ok(if has(Verdict::Failed) {
+        ExitCode::FAILURE
+    } else if has(Verdict::Error) {
+        ExitCode::from(NO_VERDICT)
+    } else if cli.strict && !report.is_complete() {
         ExitCode::FAILURE
     } else {
         ExitCode::SUCCESS

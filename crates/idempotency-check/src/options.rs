@@ -30,9 +30,22 @@ pub struct Options {
     #[arg(long, value_name = "HEADER")]
     pub other_auth: Option<String>,
 
-    /// A second endpoint that takes idempotency keys
+    /// Another endpoint that accepts the same body. If there is none, pass this twice, for two
+    /// endpoints that both accept --other-body
+    #[arg(long = "other-url", value_name = "URL")]
+    pub other_urls: Vec<Url>,
+
+    /// The request body for a pair of --other-url, instead of --body
+    #[arg(long, value_name = "FILE")]
+    pub other_body: Option<PathBuf>,
+
+    /// The same endpoint on a second process that shares the first one's database
     #[arg(long, value_name = "URL")]
-    pub other_url: Option<Url>,
+    pub second_instance: Option<Url>,
+
+    /// The status with which the API deliberately answers a retry, instead of the first result
+    #[arg(long, value_name = "STATUS", value_parser = clap::value_parser!(u16).range(200..500))]
+    pub already_done: Option<u16>,
 
     /// The header that carries the idempotency key
     #[arg(long, value_name = "NAME", default_value = "Idempotency-Key")]
@@ -69,6 +82,10 @@ pub struct Options {
     /// Certificates to trust in addition to the system's, in PEM format
     #[arg(long, value_name = "FILE")]
     pub cacert: Option<PathBuf>,
+
+    /// Print only the size of request and response bodies
+    #[arg(long)]
+    pub redact: bool,
 
     /// Allow an address other than loopback. The checker makes real writes
     #[arg(long)]

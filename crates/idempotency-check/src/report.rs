@@ -6,6 +6,16 @@ use serde::Serialize;
 
 use crate::client::Credential;
 
+/// Explains the likely causes. A released binary is used outside the repository, so the release
+/// workflow compiles the page's URL in.
+const GUIDE: &str = match option_env!("IDEMPOTENCY_GUIDE_URL") {
+    Some(url) => url,
+    None => "docs/adopting.md#common-mistakes",
+};
+
+/// A failure with more exchanges than this shows them only with `--verbose`.
+const SHORT_EVIDENCE: usize = 4;
+
 /// The results of one run.
 #[derive(Debug, Serialize)]
 pub struct Report {
@@ -32,6 +42,10 @@ pub struct Finding {
     pub detail: String,
     /// What goes wrong if an API breaks the rule.
     pub harm: &'static str,
+    /// The usual mistake behind a failure of a safety rule.
+    pub likely_cause: Option<&'static str>,
+    /// Whether `--strict` accepts that the rule was not tested.
+    pub optional: bool,
     /// The requests, in order.
     pub evidence: Vec<Exchange>,
 }
@@ -58,6 +72,8 @@ pub enum Verdict {
     Failed,
     /// An option is missing, or the situation could not be provoked.
     NotTested,
+    /// An option of the rule did not work, or the API stopped responding.
+    Error,
 }
 
 /// A request and its response. It holds no header but the key, so that reports can be shared.
@@ -65,7 +81,7 @@ pub enum Verdict {
 pub struct Exchange {
     /// The request's role in the rule, such as `retry`.
     pub step: &'static str,
-    /// The method and path.
+    /// The method and the URL, without its query.
     pub request: String,
     /// The idempotency key.
     pub key: Option<String>,
@@ -87,12 +103,20 @@ impl Exchange {
     pub(crate) fn repeats(&self, earlier: &Self) -> bool {
         let is_error = self.status.is_some_and(|status| status >= 400);
         (self.step, &self.key, &self.payload) == (earlier.step, &earlier.key, &earlier.payload)
+            && self.request == earlier.request
             && self.status == earlier.status
             && (is_error || self.response == earlier.response)
     }
 }
 
 impl Report {
+    /// Whether every safety rule that `--strict` demands has passed.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        let mut safety = self.findings.iter().filter(|finding| finding.group == Group::Safety);
+        safety.all(|finding| finding.verdict == Verdict::Passed || finding.optional)
+    }
+
     /// The ids of the safety rules with this verdict.
     #[must_use]
     pub fn safety_rules(&self, verdict: Verdict) -> Vec<&'static str> {
@@ -101,7 +125,7 @@ impl Report {
     }
 }
 
-/// Shows the evidence of failed safety rules. The alternate form, `{:#}`, shows all evidence.
+/// Explains failed safety rules briefly. The alternate form, `{:#}`, shows all evidence.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for findings in self.findings.chunk_by(|one, next| one.group == next.group) {
@@ -121,7 +145,11 @@ impl fmt::Display for Report {
         }
         let [passed, failed, not_tested] =
             [Verdict::Passed, Verdict::Failed, Verdict::NotTested].map(|verdict| self.safety_rules(verdict).len());
-        writeln!(f, "Safety rules: {passed} passed, {failed} failed, {not_tested} not tested.")
+        write!(f, "Safety rules: {passed} passed, {failed} failed, {not_tested} not tested")?;
+        match self.safety_rules(Verdict::Error).len() {
+            0 => writeln!(f, "."),
+            errors => writeln!(f, ", {errors} with an error."),
+        }
     }
 }
 
@@ -133,13 +161,20 @@ impl fmt::Display for Finding {
             Verdict::Failed if is_unsafe => "FAILED",
             Verdict::Failed => "failed",
             Verdict::NotTested => "not tested",
+            Verdict::Error => "ERROR",
         };
         writeln!(f, "  {verdict:<11} {:<20} {} ({})", self.id, self.rule, self.detail)?;
         if self.verdict == Verdict::Failed || f.alternate() {
             writeln!(f, "{:14}Harm: {}", "", self.harm)?;
         }
-        if is_unsafe || f.alternate() {
+        if let Some(cause) = self.likely_cause.filter(|_| is_unsafe) {
+            writeln!(f, "{:14}Likely cause: {cause}", "")?;
+            writeln!(f, "{:14}Guide: {GUIDE}", "")?;
+        }
+        if f.alternate() || (is_unsafe && self.evidence.len() <= SHORT_EVIDENCE) {
             self.evidence.iter().try_for_each(|exchange| exchange.fmt(f))?;
+        } else if is_unsafe {
+            writeln!(f, "{:14}To see the requests: --verbose --only {}", "", self.id)?;
         }
         Ok(())
     }

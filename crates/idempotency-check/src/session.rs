@@ -39,7 +39,9 @@ pub fn not_tested<T>(reason: impl Into<String>) -> Result<T, Interrupt> {
 pub struct Profile {
     /// How long a successful request takes.
     pub latency: Duration,
-    /// Whether a replay gets a 2xx.
+    /// The status that a retry of a completed request gets.
+    pub replay_status: u16,
+    /// Whether such a retry gets a 2xx, or the status of `--already-done`.
     pub replays_succeed: bool,
     /// Whether a replay has the result of the first response, and a new effect has another.
     pub replays_are_recognisable: bool,
@@ -71,7 +73,8 @@ impl<'a> Session<'a> {
         })
     }
 
-    pub fn begin_rule(&mut self) -> Result<(), Error> {
+    /// Counts effects from zero again, as at the start of each rule.
+    pub fn reset_effects(&mut self) -> Result<(), Error> {
         self.results.clear();
         self.baseline = self.count()?;
         Ok(())
@@ -86,45 +89,81 @@ impl<'a> Session<'a> {
         let deadline = Instant::now() + self.options.timeout;
         let is_limited = |result: &io::Result<Response>| result.as_ref().is_ok_and(|response| response.status == 429);
         let response = self.send_while(step, request, deadline, is_limited)?;
-        if response.status == 429 { Err(rejected(&response)) } else { Ok(response) }
+        if response.status == 429 { Err(self.rejected(&response)) } else { Ok(response) }
     }
 
     /// Sends a request that the API has no reason to reject.
     pub fn create(&mut self, request: &Request) -> Result<Response, Error> {
         let response = self.send("first request", request)?;
-        if response.is_success() { Ok(response) } else { Err(rejected(&response)) }
+        if response.is_success() { Ok(response) } else { Err(self.rejected(&response)) }
     }
 
     /// Waits until the API accepts a new key again. That makes one effect.
     pub fn await_recovery(&mut self) -> Result<(), Error> {
         let deadline = Instant::now() + self.options.timeout;
         let response = self.send_while("new key", &self.client.new_request(), deadline, is_unsettled)?;
-        if response.is_success() { Ok(()) } else { Err(rejected(&response)) }
+        if response.is_success() { Ok(()) } else { Err(self.rejected(&response)) }
     }
 
-    /// Retries each request as a client would. Fails unless all get a 2xx within `--lock-timeout`.
-    pub fn retry_until_success(&mut self, requests: &[Request]) -> Result<(), Interrupt> {
+    /// Retries a request as a client would, until its response is final or `deadline` has passed.
+    pub fn retry(&mut self, request: &Request, deadline: Instant) -> Result<Response, Error> {
+        let already_done = self.options.already_done;
+        self.send_while("retry", request, deadline, |result| {
+            is_unsettled(result) && !result.as_ref().is_ok_and(|response| Some(response.status) == already_done)
+        })
+    }
+
+    /// Fails unless retries complete all requests within `--lock-timeout`. `effects` is how many
+    /// the rule should have made by then.
+    pub fn retry_until_done(&mut self, requests: &[Request], effects: usize) -> Result<(), Interrupt> {
         if !self.profile.replays_succeed {
             return not_tested("replays get no 2xx, so a completed key looks like a locked one");
         }
         let deadline = Instant::now() + self.options.lock_timeout;
-        let mut unsuccessful = Vec::new();
-        for request in requests {
-            let response = self.send_while("retry", request, deadline, is_unsettled)?;
-            if !response.is_success() {
-                unsuccessful.push(response);
+        loop {
+            let responses = self.retry_each(requests, deadline)?;
+            if !responses.iter().any(|response| self.is_already_done(response)) {
+                return Ok(());
             }
+            // A locked key may get the same status as a completed one. Only the count tells.
+            if self.hooks.count.is_none() {
+                return not_tested("needs --count to verify an 'already done'");
+            }
+            let all_arrived = usize::try_from(self.effects()?).is_ok_and(|counted| counted >= effects);
+            if all_arrived || Instant::now() >= deadline {
+                return self.expect_effects(effects);
+            }
+            pause(MAX_RETRY_DELAY);
         }
-        let stuck = unsuccessful.len();
-        let total = requests.len();
+    }
+
+    fn retry_each(&mut self, requests: &[Request], deadline: Instant) -> Result<Vec<Response>, Interrupt> {
+        let responses = requests.iter().map(|request| self.retry(request, deadline));
+        let responses = responses.collect::<Result<Vec<_>, _>>()?;
+        let unsuccessful: Vec<_> = responses.iter().filter(|response| !self.is_done(response)).collect();
+        let share = format!("{} of {}", unsuccessful.len(), requests.len());
         let limit = self.options.lock_timeout;
         match unsuccessful.first() {
-            None => Ok(()),
+            None => Ok(responses),
             Some(response) if response.is_temporary() => {
-                failed(format!("{stuck} of {total} keys stayed locked: still {} after {limit:?}", response.status))
+                failed(format!("{share} keys stayed locked: still {} after {limit:?}", response.status))
             }
-            Some(response) => failed(format!("{stuck} of {total} retries were rejected with {}", response.status)),
+            Some(response) => failed(format!("{share} retries were rejected with {}", response.status)),
         }
+    }
+
+    pub fn is_already_done(&self, response: &Response) -> bool {
+        self.options.already_done == Some(response.status)
+    }
+
+    /// Whether the response tells a client that its request has taken effect.
+    pub fn is_done(&self, response: &Response) -> bool {
+        response.is_success() || self.is_already_done(response)
+    }
+
+    /// Whether the response is a 2xx with a result, new or replayed.
+    pub fn has_result(&self, response: &Response) -> bool {
+        response.is_success() && !self.is_already_done(response)
     }
 
     fn send_while(
@@ -174,19 +213,21 @@ impl<'a> Session<'a> {
 
     /// Adds a request to the evidence.
     pub fn record(&mut self, step: &'static str, request: &Request, response: Option<&Response>) {
-        if let Some(result) = response.filter(|response| response.is_success()).map(|response| self.result(response))
+        if let Some(result) =
+            response.filter(|response| self.has_result(response)).map(|response| self.result(response))
             && !self.results.contains(&result)
         {
             self.results.push(result);
         }
+        let url = http::without_query(&self.client.endpoint(request).url);
         let exchange = Exchange {
             step,
-            request: format!("{} {}", self.options.method, self.client.endpoint(request).url.path()),
+            request: format!("{} {url}", self.options.method),
             key: request.key.clone(),
             credential: request.credential,
-            payload: http::excerpt(&request.body),
+            payload: self.excerpt(request.body.as_bytes()),
             status: response.map(|response| response.status),
-            response: response.map(Response::excerpt),
+            response: response.map(|response| self.excerpt(&response.body)),
             times: 1,
         };
         match self.evidence.last_mut() {
@@ -237,6 +278,30 @@ impl<'a> Session<'a> {
         output.trim().parse().map(Some).map_err(|_| Error::Hook { option: "--count", cause: cause() })
     }
 
+    /// A body as it may be printed. Every body in a report or an error passes through here.
+    pub fn excerpt(&self, body: &[u8]) -> String {
+        if self.options.redact {
+            format!("[{} bytes]", body.len())
+        } else {
+            http::excerpt(&String::from_utf8_lossy(body))
+        }
+    }
+
+    pub fn rejected(&self, response: &Response) -> Error {
+        Error::Rejected { status: response.status, body: self.excerpt(&response.body) }
+    }
+
+    /// Sends a request with a new key, to show that the URL or credential in `option` works.
+    pub fn probe(&mut self, option: &'static str, request: &Request) -> Result<Response, Error> {
+        let response = self.send("new key", request)?;
+        if response.is_success() { Ok(response) } else { Err(self.option_rejected(option, &response)) }
+    }
+
+    pub fn option_rejected(&self, option: &str, response: &Response) -> Error {
+        let body = self.excerpt(&response.body);
+        Error::Options(format!("{option} was rejected with {}: {body}", response.status))
+    }
+
     fn unreachable(&self, request: &Request, cause: &io::Error) -> Error {
         http::unreachable(&self.client.endpoint(request).url, cause)
     }
@@ -244,10 +309,6 @@ impl<'a> Session<'a> {
 
 pub fn run_hook(option: &'static str, hook: &Hook<'_>) -> Result<String, Error> {
     hook().map_err(|cause| Error::Hook { option, cause: cause.to_string() })
-}
-
-pub fn rejected(response: &Response) -> Error {
-    Error::Rejected { status: response.status, body: response.excerpt() }
 }
 
 fn is_unsettled(result: &io::Result<Response>) -> bool {

@@ -10,7 +10,7 @@ use super::RuleResult;
 use crate::client::{Client, Request};
 use crate::http::Response;
 use crate::pause::pause;
-use crate::session::{Interrupt, Session, failed, not_tested, rejected, run_hook};
+use crate::session::{Interrupt, Session, failed, not_tested, run_hook};
 use crate::{Error, Hook};
 
 /// Disconnects are spread evenly over the time that a request takes.
@@ -21,6 +21,8 @@ const CRASHES: usize = 3;
 
 /// The least time under load before the crash, so that every thread is sending by then.
 const MIN_LOAD: Duration = Duration::from_millis(100);
+
+const NO_CRASH: &str = "--restart interrupted no request; it must use SIGKILL, and a rate limit must be off";
 
 pub fn disconnect(session: &mut Session<'_>) -> RuleResult {
     let latency = session.profile.latency;
@@ -35,7 +37,7 @@ pub fn disconnect(session: &mut Session<'_>) -> RuleResult {
     }
     // Let the abandoned requests finish, so that their effects are counted in this rule.
     pause(latency * 2);
-    session.retry_until_success(&requests)?;
+    session.retry_until_done(&requests, requests.len())?;
     require_count(session)?;
     session.expect_effects(requests.len())?;
     Ok(format!("{DISCONNECTS} disconnects, 1 effect each"))
@@ -48,7 +50,7 @@ pub fn partial_body(session: &mut Session<'_>) -> RuleResult {
     }
     session.start(&request, request.body.len().div_ceil(2))?.hang_up();
     session.record("half the body, then disconnect", &request, None);
-    session.retry_until_success(&[request])?;
+    session.retry_until_done(&[request], 1)?;
     session.expect_effects(1)?;
     Ok("the retry succeeded".to_owned())
 }
@@ -67,7 +69,7 @@ pub fn server_error(session: &mut Session<'_>) -> RuleResult {
         return Err(Error::Hook { option: "--fail", cause: format!("the API returned {status}, not 5xx") }.into());
     }
     session.await_recovery()?;
-    session.retry_until_success(&[request])?;
+    session.retry_until_done(&[request], 2)?;
     session.expect_effects(2)?;
     Ok(format!("got {status}, then a 2xx"))
 }
@@ -78,16 +80,27 @@ pub fn crash_replay(session: &mut Session<'_>) -> RuleResult {
     let first = session.create(&request)?;
     run_hook("--restart", restart)?;
     session.await_recovery()?;
+    session.expect_effects(2)?;
     let replay = session.send("retry after the crash", &request)?;
     session.expect_effects(2)?;
-    // If the crash lost the effect along with its key, the count is right but the result is new.
     let profile = &session.profile;
-    if (profile.replays_succeed && !replay.is_success())
+    if (profile.replays_succeed && !session.is_done(&replay))
         || (profile.replays_are_recognisable && !session.same_result(&first, &replay))
     {
         return failed(format!("the retry got {}, but not the first result", replay.status));
     }
-    Ok("the retry made no second effect".to_owned())
+    if session.hooks.count.is_none() && !session.is_done(&replay) {
+        return not_tested(format!("needs --count to see an effect behind the retry's {}", replay.status));
+    }
+    // A graceful restart, or none at all, would have come this far too.
+    for _ in 0..CRASHES {
+        let workers = crash_under_load(session, restart)?;
+        session.await_recovery()?;
+        if workers.iter().any(|worker| worker.was_interrupted) {
+            return Ok("the retry made no second effect".to_owned());
+        }
+    }
+    not_tested(NO_CRASH)
 }
 
 pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
@@ -101,20 +114,20 @@ pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
             interrupted += usize::from(worker.was_interrupted);
             let Some((request, response)) = worker.unfinished else { continue };
             if let Some(response) = response.as_ref().filter(|response| !response.is_temporary()) {
-                return Err(rejected(response).into());
+                return Err(session.rejected(response).into());
             }
             session.record("request during the crash", &request, response.as_ref());
             unfinished.push(request);
         }
         session.await_recovery()?;
-        session.retry_until_success(&unfinished)?;
         keys += 1 + unfinished.len();
+        session.retry_until_done(&unfinished, keys)?;
         if session.hooks.count.is_some() {
             session.expect_effects(keys)?;
         }
     }
     if interrupted == 0 {
-        return not_tested("--restart interrupted no request; it must use SIGKILL, and a rate limit must be off");
+        return not_tested(NO_CRASH);
     }
     require_count(session)?;
     Ok(format!("{CRASHES} crashes interrupted {interrupted} of {keys} requests, 1 effect each"))

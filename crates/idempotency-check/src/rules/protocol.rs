@@ -107,7 +107,7 @@ pub fn respelled_json(session: &mut Session<'_>) -> RuleResult {
 
     session.create(&sorted)?;
     let replay = session.send("retry, fields reversed", &reversed)?;
-    if !replay.is_success() {
+    if !session.is_done(&replay) {
         return failed(format!("got {}", replay.status));
     }
     session.expect_effects(1)?;

@@ -4,19 +4,28 @@ use std::time::Instant;
 
 use super::RuleResult;
 use crate::Error;
-use crate::client::Request;
+use crate::client::{Request, Target};
 use crate::http::Response;
 use crate::session::{Interrupt, Session, failed, not_tested};
 
 /// A race can be missed, so each is tried several times.
 const ROUNDS: usize = 3;
 
+/// Where each process has a lock, only the first request to each takes part in the race.
+const TWO_INSTANCE_ROUNDS: usize = 10;
+
+const UNCONTESTED: &str = "too many requests got 429, 5xx or no response; lower --concurrency or pass --count";
+
 /// The control. It also fills in the session's profile.
 pub fn two_keys(session: &mut Session<'_>) -> RuleResult {
     let request = session.client.new_request();
     let first = session.create(&request)?;
     if let Some(pointer) = session.options.id.as_ref().filter(|_| session.result(&first).is_none()) {
-        return Err(Error::Options(format!("--id: the response has no {pointer}: {}", first.excerpt())).into());
+        let body = session.excerpt(&first.body);
+        return Err(Error::Options(format!("--id: the response has no {pointer}: {body}")).into());
+    }
+    if session.is_already_done(&first) {
+        return Err(Error::Options(format!("--already-done: a first request gets {} too", first.status)).into());
     }
     let effects = session.effects()?;
     if effects != 1 {
@@ -43,7 +52,8 @@ pub fn two_keys(session: &mut Session<'_>) -> RuleResult {
     session.expect_effects(2)?;
 
     let replay = session.send("retry", &request)?;
-    session.profile.replays_succeed = replay.is_success();
+    session.profile.replay_status = replay.status;
+    session.profile.replays_succeed = session.is_done(&replay);
     session.profile.replays_are_recognisable = results_differ && session.same_result(&first, &replay);
     Ok(detail.to_owned())
 }
@@ -54,20 +64,80 @@ pub fn replay(session: &mut Session<'_>) -> RuleResult {
     session.send("retry", &request)?;
     let last = session.send("retry", &request)?;
     session.expect_effects(1)?;
-    Ok(format!("3 requests, 1 effect, replayed with {}", last.status))
+    if session.hooks.count.is_none() && !session.is_done(&last) {
+        return not_tested(format!("needs --count to see an effect behind the retry's {}", last.status));
+    }
+    Ok("3 requests, 1 effect".to_owned())
+}
+
+pub fn replay_result(session: &mut Session<'_>) -> RuleResult {
+    // Two requests, so that replaying the latest or the oldest result is wrong for one of them.
+    let requests = [session.client.new_request(), session.client.new_request()];
+    let originals = [session.create(&requests[0])?, session.create(&requests[1])?];
+    let deadline = Instant::now() + session.options.lock_timeout;
+    let mut detail = "each of 2 retries got its own result".to_owned();
+    for (request, original) in requests.iter().zip(&originals) {
+        let retry = session.retry(request, deadline)?;
+        let status = retry.status;
+        if session.is_already_done(&retry) {
+            detail = format!("got {status}, as --already-done allows");
+        } else if !retry.is_success() {
+            let hint = if status < 500 { "; if that means 'already done', pass --already-done" } else { "" };
+            return failed(format!("got {}, then {status}{hint}", original.status));
+        } else if !session.same_result(original, &retry) {
+            let hint = if session.options.id.is_none() { "; if only a timestamp differs, pass --id" } else { "" };
+            return failed(format!("got {status} with another result{hint}"));
+        }
+    }
+    if session.options.id.is_some() && session.same_result(&originals[0], &originals[1]) {
+        return not_tested("--id names a field that is the same for two effects");
+    }
+    Ok(detail)
 }
 
 pub fn burst(session: &mut Session<'_>) -> RuleResult {
-    let concurrency = session.options.concurrency;
-    for round in 1..=ROUNDS {
+    race(session, &[Target::Main], ROUNDS)
+}
+
+pub fn two_instances(session: &mut Session<'_>) -> RuleResult {
+    if session.options.second_instance.is_none() {
+        return not_tested("needs --second-instance");
+    }
+    session.probe("--second-instance", &session.client.new_request_to(Target::SecondInstance))?;
+    if session.effects()? != 1 {
+        let cause = "--count does not see the effects of --second-instance. Do both use one database?";
+        return Err(Error::Options(cause.to_owned()).into());
+    }
+    session.reset_effects()?;
+    race(session, &[Target::Main, Target::SecondInstance], TWO_INSTANCE_ROUNDS)
+}
+
+/// Sends bursts of equal requests, spread evenly over `targets`.
+fn race(session: &mut Session<'_>, targets: &[Target], rounds: usize) -> RuleResult {
+    let concurrency = session.options.concurrency as usize;
+    let mut was_contested = false;
+    for round in 1..=rounds {
         let request = session.client.new_request();
-        let responses = session.burst(&vec![request.clone(); concurrency as usize])?;
+        let copies = targets.iter().cycle().map(|&target| Request { target, ..request.clone() });
+        let responses = session.burst(&copies.take(concurrency).collect::<Vec<_>>())?;
         if !responses.iter().any(Response::is_success) {
-            session.retry_until_success(&[request])?;
+            session.retry_until_done(&[request], round)?;
         }
         session.expect_effects(round)?;
+        was_contested |= is_contested(session, &responses);
     }
-    Ok(format!("{ROUNDS} bursts of {concurrency}, 1 effect each"))
+    if !was_contested {
+        return not_tested(UNCONTESTED);
+    }
+    Ok(format!("{rounds} bursts of {concurrency}, 1 effect each"))
+}
+
+/// Whether the API handled more than half of a burst, and therefore some of it on each instance.
+/// A 5xx can hide an effect, unless effects are counted.
+fn is_contested(session: &Session<'_>, responses: &[Response]) -> bool {
+    let is_counted = session.hooks.count.is_some();
+    let handled = responses.iter().filter(|response| response.status != 429 && (is_counted || response.status < 500));
+    handled.count() > session.options.concurrency.div_ceil(2) as usize
 }
 
 pub fn different_payload(session: &mut Session<'_>) -> RuleResult {
@@ -77,21 +147,30 @@ pub fn different_payload(session: &mut Session<'_>) -> RuleResult {
         return failed(format!("got {} and {outcome}", response.status));
     }
     session.expect_effects(1)?;
+    if response.status == session.profile.replay_status {
+        return not_tested(format!("got {}, but so does the same payload", response.status));
+    }
     Ok(format!("got {}", response.status))
 }
 
 pub fn concurrent_payloads(session: &mut Session<'_>) -> RuleResult {
     require_payloads(session)?;
     let concurrency = session.options.concurrency;
+    let mut was_contested = false;
     for round in 1..=ROUNDS {
         let key = session.client.new_request().key;
         let requests: Vec<_> =
             (0..concurrency).map(|_| Request { key: key.clone(), ..session.client.new_request() }).collect();
-        match session.burst(&requests)?.iter().filter(|response| response.is_success()).count() {
+        let responses = session.burst(&requests)?;
+        was_contested |= is_contested(session, &responses);
+        match responses.iter().filter(|response| response.is_success()).count() {
             0 => return not_tested("no request of the burst succeeded; try a lower --concurrency"),
             1 => session.expect_effects(round)?,
             winners => return failed(format!("{winners} of {concurrency} payloads got a 2xx")),
         }
+    }
+    if !was_contested {
+        return not_tested(UNCONTESTED);
     }
     Ok(format!("{ROUNDS} bursts of {concurrency}, 1 winner each"))
 }

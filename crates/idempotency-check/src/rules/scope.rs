@@ -3,8 +3,7 @@
 use uuid::Uuid;
 
 use super::RuleResult;
-use crate::Error;
-use crate::client::{Credential, Request};
+use crate::client::{Credential, Request, Target};
 use crate::session::{Interrupt, Session, failed, not_tested};
 
 /// Just over the usual column sizes, longest first. The last is just over a UUID.
@@ -16,12 +15,7 @@ pub fn credential_scope(session: &mut Session<'_>) -> RuleResult {
     }
     // Without this, an invalid second credential would look like a blocked key.
     let probe = Request { credential: Credential::Other, ..session.client.new_request() };
-    let probe = session.send("other client, new key", &probe)?;
-    if !probe.is_success() {
-        return Err(
-            Error::Options(format!("--other-auth was rejected with {}: {}", probe.status, probe.excerpt())).into()
-        );
-    }
+    session.probe("--other-auth", &probe)?;
 
     let request = session.client.new_request();
     let first = session.create(&request)?;
@@ -48,14 +42,17 @@ pub fn credential_scope(session: &mut Session<'_>) -> RuleResult {
 }
 
 pub fn replay_needs_auth(session: &mut Session<'_>) -> RuleResult {
-    send_unauthenticated(session, &session.client.new_request())?;
+    let rejection = send_unauthenticated(session, &session.client.new_request())?;
     let request = session.client.new_request();
     let first = session.create(&request)?;
     let replay = session.send("retry without credential", &Request { credential: Credential::None, ..request })?;
     if replay.is_success() || (session.profile.replays_are_recognisable && session.same_result(&first, &replay)) {
         return failed("the response was replayed without a credential");
     }
-    Ok(format!("got {}", replay.status))
+    if replay.status != rejection {
+        return not_tested(format!("got {}, but a new key without a credential gets {rejection}", replay.status));
+    }
+    Ok(format!("got {rejection}"))
 }
 
 pub fn unauthorized(session: &mut Session<'_>) -> RuleResult {
@@ -70,22 +67,42 @@ pub fn unauthorized(session: &mut Session<'_>) -> RuleResult {
 }
 
 pub fn path_scope(session: &mut Session<'_>) -> RuleResult {
-    if session.options.other_url.is_none() {
-        return not_tested("needs --other-url");
-    }
-    if !session.profile.replays_are_recognisable {
+    let (one, target) = match session.options.other_urls.len() {
+        0 => return not_tested("needs --other-url"),
+        1 => (Target::Main, Target::Other(0)),
+        _ => (Target::Other(0), Target::Other(1)),
+    };
+    if !session.profile.replays_are_recognisable && session.options.already_done.is_none() {
         return not_tested("a replay cannot be recognised; needs a response with an id, and --id");
     }
-    let request = session.client.new_request();
+    let request = session.client.new_request_to(one);
     let first = session.create(&request)?;
-    let other = session.send("other URL, same key", &Request { to_other_url: true, ..request })?;
-    if session.same_result(&first, &other) {
+    let request = Request { target, ..request };
+    let other = session.send("other URL, same key", &request)?;
+    let looks_replayed = other.is_success() && session.same_result(&first, &other);
+    if session.has_result(&other) && !looks_replayed {
+        return Ok("the other URL gave its own result".to_owned());
+    }
+
+    // The response says something about the key only if a new key gets another one.
+    let new_key = Request { key: session.client.new_request().key, ..request };
+    let control = session.send("other URL, new key", &new_key)?;
+    if looks_replayed {
+        if control.is_success() && session.same_result(&first, &control) {
+            return not_tested("both URLs give the same result, whatever the key");
+        }
         return failed("the other URL replayed the first response");
     }
-    if matches!(other.status, 300..=399 | 401 | 403..=405 | 500..) {
-        return Err(Error::Options(format!("--other-url returned {}: {}", other.status, other.excerpt())).into());
+    if matches!(control.status, 300..=399 | 401 | 403..=405 | 500..) {
+        return Err(session.option_rejected("--other-url", &control).into());
     }
-    Ok(format!("got {}", other.status))
+    if !control.is_success() {
+        return not_tested("the other URL rejects the body; pass --other-url twice, for two that accept --other-body");
+    }
+    if session.is_already_done(&other) || !other.is_client_error() {
+        return not_tested(format!("got {}, which is not clearly a rejection", other.status));
+    }
+    Ok(format!("got {}, and {} with a new key", other.status, control.status))
 }
 
 pub fn long_key(session: &mut Session<'_>) -> RuleResult {
@@ -115,6 +132,9 @@ fn send_unauthenticated(session: &mut Session<'_>, request: &Request) -> Result<
     let response = session.send("no credential", &Request { credential: Credential::None, ..request.clone() })?;
     if response.is_success() {
         return not_tested("the API accepts requests without a credential");
+    }
+    if response.status >= 500 {
+        return not_tested(format!("a request without a credential gets {}", response.status));
     }
     Ok(response.status)
 }

@@ -43,7 +43,15 @@ fn a_rule_without_its_option_is_not_tested() {
     let findings = report["findings"].as_array().expect("a list");
     let not_tested: Vec<_> =
         findings.iter().filter(|finding| finding["verdict"] == "not_tested").map(|finding| &finding["id"]).collect();
-    let expected = ["disconnect", "credential-scope", "path-scope", "server-error", "crash-replay", "crash-in-flight"];
+    let expected = [
+        "two-instances",
+        "disconnect",
+        "credential-scope",
+        "path-scope",
+        "server-error",
+        "crash-replay",
+        "crash-in-flight",
+    ];
     assert_eq!(not_tested, expected);
     assert_eq!(findings[0]["evidence"][0]["status"], 201);
 }
@@ -55,9 +63,9 @@ fn the_help_names_the_placeholder() {
 }
 
 #[test]
-fn strict_fails_on_a_rule_that_was_not_tested() {
+fn strict_demands_every_rule_but_no_second_instance() {
     let url = url(&Server::start(None, None));
-    assert_eq!(run(&url, &[AUTH, "--strict", "--only", "replay"]).code, 0);
+    assert_eq!(run(&url, &[AUTH, "--strict", "--only", "replay,two-instances"]).code, 0);
     assert_eq!(run(&url, &[AUTH, "--strict", "--only", "crash-replay"]).code, 1);
 }
 
@@ -65,8 +73,9 @@ fn strict_fails_on_a_rule_that_was_not_tested() {
 fn a_failed_safety_rule_exits_with_1_and_shows_harm_and_evidence() {
     let output = run(&url(&Server::start(Some(Defect::IgnoresKey), None)), &[AUTH, "--only", "replay"]);
     assert_eq!(output.code, 1);
-    for expected in ["FAILED", "Harm: Every retry", "> retry: POST /orders", r#"< 201 {"id":6}"#, "1 passed, 1 failed"]
-    {
+    let explanation = ["FAILED", "Harm: Every retry", "Likely cause: The key", "docs/adopting.md#common-mistakes"];
+    let evidence = ["> retry: POST http://", r#"< 201 {"id":6}"#, "1 passed, 1 failed"];
+    for expected in explanation.into_iter().chain(evidence) {
         assert!(output.stdout.contains(expected), "no '{expected}' in\n{}", output.stdout);
     }
 }
@@ -110,17 +119,49 @@ fn an_error_is_never_a_verdict() {
         (&url, &["-H", "Bearer secret-a"], "'Name: value'"),
         (&url, &[AUTH, "--only", "replays"], "no rule 'replays'"),
         (&url, &[AUTH, "--id", "/orderId"], "has no /orderId"),
-        (&url, &[AUTH, "--only", "credential-scope", "--other-auth", "Authorization: x"], "rejected with 401"),
+        (&url, &[AUTH, "--already-done", "201"], "a first request gets 201 too"),
         (&url, &[AUTH, "--count", "echo many"], "expected one integer, got 'many'"),
         (&url, &[AUTH, "--count", "echo 7"], "changed by 0"),
         (&url, &[AUTH, "--count", "echo no table >&2; false"], "no table"),
         (&url, &[AUTH, "--count", "exec sleep 60", "--timeout", "100ms"], "still running"),
-        (&url, &[AUTH, "--only", "server-error", "--fail", "true", "--recover", "true"], "not 5xx"),
+        (&url, &[AUTH, "--second-instance", &url], "must differ"),
     ];
     for (url, arguments, expected) in cases {
         let output = run(url, arguments);
         assert_eq!((output.code, output.stdout.as_str()), (2, ""), "{arguments:?}");
         assert!(output.stderr.contains(expected), "{arguments:?}: {}", output.stderr);
+    }
+}
+
+#[test]
+fn an_error_in_one_option_costs_only_its_rule() {
+    let url = url(&Server::start(None, None));
+    let missing = url.replace("orders", "missing");
+    let cases: [(&str, &[&str], &str); 5] = [
+        ("path-scope", &["--other-url", &missing], "--other-url was rejected with 404"),
+        ("two-instances", &["--second-instance", "http://127.0.0.1:1/orders"], "no response from"),
+        ("credential-scope", &["--other-auth", "Authorization: x"], "--other-auth was rejected with 401"),
+        ("server-error", &["--fail", "true", "--recover", "true"], "not 5xx"),
+        ("crash-replay", &["--restart", "false"], "--restart: exit status: 1"),
+    ];
+    for (rule, option, message) in cases {
+        let output = run(&url, &[&[AUTH, "--only", &format!("replay,{rule},missing-key")], option].concat());
+        assert_eq!(output.code, 2, "{rule}");
+        for expected in [message, "400 without a key (got 400)", "2 passed, 0 failed, 0 not tested, 1 with an error"] {
+            assert!(output.stdout.contains(expected), "no '{expected}' in\n{}", output.stdout);
+        }
+    }
+}
+
+#[test]
+fn redact_hides_bodies_in_evidence_and_errors() {
+    let url = url(&Server::start(None, None));
+    let cases: [&[&str]; 4] =
+        [&[AUTH, "--verbose"], &[AUTH, "--other-auth", "Authorization: x"], &[AUTH, "--id", "/orderId"], &[]];
+    for arguments in cases {
+        let output = run(&url, &[&["--redact", "--only", "credential-scope"], arguments].concat());
+        let text = output.stdout + &output.stderr;
+        assert!(text.contains(" bytes]") && !text.contains('{'), "{text}");
     }
 }
 

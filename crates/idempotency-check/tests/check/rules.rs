@@ -9,12 +9,19 @@ use idempotency_check::{Error, Group, Hooks, Options, Report, Verdict, check};
 use crate::server::{Defect, Server};
 
 pub const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/check/order.json");
+const REFUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/check/refund.json");
 
 /// Each defect, the rule that must find it, and whether it does so without `--count`.
-const DEFECTS: [(Defect, &str, bool); 18] = [
+const DEFECTS: [(Defect, &str, bool); 24] = [
     (Defect::UsesPayloadAsKey, "two-keys", false),
     (Defect::IgnoresKey, "replay", true),
+    (Defect::RejectsEveryRetry, "replay-result", true),
+    (Defect::FailsEveryRetry, "replay-result", true),
+    (Defect::ReplaysEmptyBody, "replay-result", true),
+    (Defect::ReplaysLatestResult, "replay-result", true),
+    (Defect::SaysAlreadyDone, "replay-result", true),
     (Defect::ChecksThenActs, "burst", true),
+    (Defect::LocksPerProcess, "two-instances", true),
     (Defect::IgnoresPayload, "different-payload", true),
     (Defect::IgnoresPayloadAfterWaiting, "concurrent-payloads", true),
     (Defect::StaysLockedAfterDisconnect, "disconnect", true),
@@ -34,7 +41,8 @@ const DEFECTS: [(Defect, &str, bool); 18] = [
 
 fn run(server: &Server, hooks: &Hooks<'_>, extra: &[&str]) -> Result<Report, Error> {
     let [url, other_url] = ["orders", "refunds"].map(|path| format!("http://{}/{path}", server.address));
-    let target = ["idempotency-check", &url, "--other-url", &other_url, "--body", BODY];
+    let second = format!("http://{}/orders", server.second_address);
+    let target = ["idempotency-check", &url, "--second-instance", &second, "--other-url", &other_url, "--body", BODY];
     let credentials = ["-H", "Authorization: secret-a", "--other-auth", "Authorization: secret-b"];
     check(&Options::parse_from([&target[..], &credentials, extra].concat()), hooks, |_, _, _| ())
 }
@@ -105,11 +113,64 @@ fn nothing_is_tested_after_a_failed_control() {
 fn a_restart_that_interrupts_nothing_proves_nothing() {
     let server = Server::start(None, None);
     let hooks = Hooks { restart: Some(Box::new(|| Ok(String::new()))), ..server.hooks() };
-    let report = run(&server, &hooks, &["--only", "crash-in-flight"]).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::NotTested), ["crash-in-flight"], "{report}");
+    let report = run(&server, &hooks, &["--only", "crash-replay,crash-in-flight"]).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::NotTested), ["crash-replay", "crash-in-flight"], "{report}");
+}
 
-    // This is the only sign that `crash-replay` saw no crash, so it must not depend on `--count`.
-    let hooks = Hooks { count: None, ..hooks };
-    let report = run(&server, &hooks, &["--only", "crash-in-flight"]).expect("a verdict");
-    assert!(report.to_string().contains("interrupted no request"), "{report}");
+#[test]
+fn a_lock_in_one_process_fails_only_with_two_instances() {
+    let server = Server::start(Some(Defect::LocksPerProcess), None);
+    let report = run(&server, &server.hooks(), &["--only", "burst,two-instances"]).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::Passed), ["two-keys", "burst"], "{report}");
+    assert_eq!(report.safety_rules(Verdict::Failed), ["two-instances"], "{report}");
+}
+
+#[test]
+fn path_scope_needs_two_urls_that_accept_one_body() {
+    let server = Server::start(Some(Defect::IgnoresPathBehindValidation), None);
+    let report = run(&server, &server.hooks(), &["--only", "path-scope"]).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::NotTested), ["path-scope"], "{report}");
+
+    let payments = format!("http://{}/payments", server.address);
+    let pair = ["--only", "path-scope", "--other-url", &payments, "--other-body", REFUND];
+    let report = run(&server, &server.hooks(), &pair).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::Failed), ["path-scope"], "{report}");
+}
+
+#[test]
+fn rejecting_every_retry_proves_nothing_about_effects_or_payloads() {
+    let server = Server::start(Some(Defect::RejectsEveryRetry), None);
+    let report = run(&server, &Hooks::default(), &["--only", "replay,different-payload"]).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::NotTested), ["replay", "different-payload"], "{report}");
+}
+
+#[test]
+fn a_burst_behind_a_rate_limit_proves_nothing() {
+    let server = Server::start(Some(Defect::LimitsConcurrency), None);
+    let report = run(&server, &server.hooks(), &["--only", "burst,concurrent-payloads"]).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::NotTested), ["burst", "concurrent-payloads"], "{report}");
+}
+
+#[test]
+fn a_declared_already_done_passes_every_safety_rule() {
+    let server = Server::start(Some(Defect::SaysAlreadyDone), None);
+    let report = run(&server, &server.hooks(), &["--already-done", "409"]).expect("a verdict");
+    assert!(report.is_complete(), "{report}");
+}
+
+#[test]
+fn already_done_without_an_effect_fails() {
+    let server = Server::start(Some(Defect::SaysAlreadyDoneAfterCrash), None);
+    let options = ["--already-done", "409", "--only", "crash-in-flight", "--lock-timeout", "1s"];
+    let report = run(&server, &server.hooks(), &options).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::Failed), ["crash-in-flight"], "{report}");
+}
+
+#[test]
+fn a_failure_with_many_requests_is_short_unless_verbose() {
+    let server = Server::start(Some(Defect::CommitsEffectBeforeKey), None);
+    let report = run(&server, &server.hooks(), &["--only", "crash-in-flight"]).expect("a verdict");
+    let failure = &report.findings[1];
+    assert_eq!(failure.to_string().lines().count(), 5, "{failure}");
+    assert!(format!("{failure:#}").contains("> request during the crash"), "{failure:#}");
 }

@@ -1,6 +1,6 @@
 //! An idempotent API in memory, with a switch for each defect that the checker must find.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -18,7 +18,13 @@ const WORK: Duration = Duration::from_millis(40);
 pub enum Defect {
     UsesPayloadAsKey,
     IgnoresKey,
+    RejectsEveryRetry,
+    FailsEveryRetry,
+    ReplaysEmptyBody,
+    ReplaysLatestResult,
     ChecksThenActs,
+    /// Sees another instance's key only once that has committed.
+    LocksPerProcess,
     IgnoresPayload,
     IgnoresPayloadAfterWaiting,
     StaysLockedAfterDisconnect,
@@ -28,6 +34,8 @@ pub enum Defect {
     ReplaysBeforeAuthentication,
     StoresUnauthorized,
     IgnoresPath,
+    /// Like `IgnoresPath`, but the other endpoints reject an order before they look at its key.
+    IgnoresPathBehindValidation,
     TruncatesKey,
     StoresServerError,
     KeepsKeysInMemory,
@@ -36,6 +44,12 @@ pub enum Defect {
     CommitsEffectBeforeKey,
     /// Safe, but meets no rule of the draft and no convention.
     Unconventional,
+    /// Safe: answers a retry with 409, as it does while the key is in progress.
+    SaysAlreadyDone,
+    /// Answers a retry with 409, even if a crash has rolled its effect back.
+    SaysAlreadyDoneAfterCrash,
+    /// Safe: a rate limit lets only one request of a burst in.
+    LimitsConcurrency,
 }
 
 struct Request {
@@ -56,6 +70,8 @@ struct Claim {
 #[derive(Default)]
 struct State {
     claims: HashMap<String, Claim>,
+    /// The keys that each instance has locked, for `LocksPerProcess`.
+    local_locks: HashSet<(SocketAddr, String)>,
     effects: usize,
     last_id: usize,
     crashes: usize,
@@ -64,6 +80,8 @@ struct State {
 
 pub struct Server {
     pub address: SocketAddr,
+    /// A second instance, with the same state.
+    pub second_address: SocketAddr,
     defect: Option<Defect>,
     state: Mutex<State>,
     changed: Condvar,
@@ -72,10 +90,19 @@ pub struct Server {
 impl Server {
     /// Serves until the test process ends.
     pub fn start(defect: Option<Defect>, tls: Option<Arc<ServerConfig>>) -> Arc<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
-        let server = Arc::new(Self { address, defect, state: Mutex::default(), changed: Condvar::new() });
-        let shared = Arc::clone(&server);
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+        let [address, second_address] =
+            listeners.each_ref().map(|listener| listener.local_addr().expect("it is bound"));
+        let server =
+            Arc::new(Self { address, second_address, defect, state: Mutex::default(), changed: Condvar::new() });
+        let [first, second] = listeners;
+        server.accept(first, tls.clone());
+        server.accept(second, tls);
+        server
+    }
+
+    fn accept(self: &Arc<Self>, listener: TcpListener, tls: Option<Arc<ServerConfig>>) {
+        let shared = Arc::clone(self);
         thread::spawn(move || {
             for socket in listener.incoming().flatten() {
                 let server = Arc::clone(&shared);
@@ -89,7 +116,6 @@ impl Server {
                 });
             }
         });
-        server
     }
 
     pub fn effects(&self) -> usize {
@@ -124,7 +150,7 @@ impl Server {
                 state.claims.clear();
                 state.effects -= 1;
             }
-            Some(Defect::StaysLockedAfterCrash) => {}
+            Some(Defect::StaysLockedAfterCrash | Defect::SaysAlreadyDoneAfterCrash) => {}
             _ => state.claims.retain(|_, claim| claim.response.is_some()),
         }
     }
@@ -158,6 +184,9 @@ impl Server {
     fn handle(&self, request: &Request, socket: &TcpStream) -> Option<(Response, bool)> {
         let unconventional = self.has(Defect::Unconventional);
         let reject = |status: u16| Some(((status, json!({"status": status})), false));
+        if request.path == "/missing" {
+            return reject(404);
+        }
         let key = request.headers.get("idempotency-key").or(request.headers.get("x-request-id"));
         let Some(key) = key.filter(|key| !(unconventional && key.starts_with('"'))) else {
             return reject(if unconventional { 428 } else { 400 });
@@ -172,6 +201,9 @@ impl Server {
             return None;
         };
         let Ok(mut payload) = serde_json::from_slice::<Value>(body) else { return reject(400) };
+        if self.has(Defect::IgnoresPathBehindValidation) && request.path != "/orders" && payload["sku"].is_string() {
+            return reject(400);
+        }
         if unconventional {
             payload = String::from_utf8_lossy(body).into();
         }
@@ -189,14 +221,30 @@ impl Server {
             state = self.changed.wait_while(state, is_running).expect("no thread panics");
         }
         match state.claims.get(&id) {
+            // The first two keys are the control's, whose retry must get through.
+            Some(_) if self.has(Defect::LimitsConcurrency) && state.claims.len() > 2 => return reject(429),
             Some(Claim { response: None, .. }) => return reject(if unconventional { 423 } else { 409 }),
             Some(claim) if claim.payload != payload && !waits && !self.has(Defect::IgnoresPayload) => {
                 return reject(if unconventional { 409 } else { 422 });
             }
-            Some(Claim { response: Some(response), .. }) => return Some((response.clone(), true)),
+            Some(Claim { response: Some(response), .. }) => return Some((self.replay(&state, response), true)),
             None => {}
         }
+        if self.has(Defect::LocksPerProcess) && !state.local_locks.insert((socket.local_addr().ok()?, id.clone())) {
+            return reject(409);
+        }
         self.execute(state, id, payload, socket).map(|response| (response, false))
+    }
+
+    fn replay(&self, state: &State, stored: &Response) -> Response {
+        match self.defect {
+            Some(Defect::RejectsEveryRetry) => (422, json!({})),
+            Some(Defect::FailsEveryRetry) => (500, json!({})),
+            Some(Defect::ReplaysEmptyBody) => (201, json!({})),
+            Some(Defect::ReplaysLatestResult) => (201, json!({"id": state.last_id})),
+            Some(Defect::SaysAlreadyDone | Defect::SaysAlreadyDoneAfterCrash) => (409, json!({})),
+            _ => stored.clone(),
+        }
     }
 
     fn claim_id(&self, request: &Request, client: &str, key: &str) -> String {
@@ -204,7 +252,7 @@ impl Server {
         match self.defect {
             Some(Defect::UsesPayloadAsKey) => format!("{client} {path} {:?}", request.body),
             Some(Defect::IgnoresKey) => uuid::Uuid::new_v4().to_string(),
-            Some(Defect::IgnoresPath) => format!("{client} {key}"),
+            Some(Defect::IgnoresPath | Defect::IgnoresPathBehindValidation) => format!("{client} {key}"),
             Some(Defect::TruncatesKey) => format!("{client} {path} {key:.64}"),
             Some(
                 Defect::SharesKeysBetweenClients | Defect::ReplaysBeforeAuthentication | Defect::StoresUnauthorized,
@@ -229,7 +277,7 @@ impl Server {
             }
             return Some(response);
         }
-        if !self.has(Defect::ChecksThenActs) {
+        if !self.has(Defect::ChecksThenActs) && !self.has(Defect::LocksPerProcess) {
             state.claims.insert(id.clone(), Claim { payload: payload.clone(), response: None });
         }
         let commits_early = self.has(Defect::CommitsEffectBeforeKey);
