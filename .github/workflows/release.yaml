@@ -1,4 +1,4 @@
-# Publishes the image and the Debian package for a tag such as v0.2.0.
+# Publishes the image, the Debian package and idempotency-check for a tag such as v0.2.0.
 name: Release
 
 on:
@@ -25,12 +25,46 @@ jobs:
           GIT_COMMIT: ${{ github.sha }}
       - uses: actions/upload-artifact@v4
         with:
-          name: package
+          name: package-debian
           path: target/debian/*.deb
           if-no-files-found: error
 
+  # Left out: Linux and Windows on Arm, and macOS on Intel. They use `cargo install`.
+  checker:
+    strategy:
+      matrix:
+        include:
+          # Static, so that it runs in any CI image.
+          - { os: ubuntu-latest, target: x86_64-unknown-linux-musl }
+          - { os: macos-latest, target: aarch64-apple-darwin }
+          - { os: windows-latest, target: x86_64-pc-windows-msvc, suffix: .exe }
+    runs-on: ${{ matrix.os }}
+    defaults:
+      run:
+        shell: bash
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+      PLATFORM: ${{ matrix.target }}
+      BINARY: idempotency-check${{ matrix.suffix }}
+      IDEMPOTENCY_GUIDE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}/docs/adopting.md#common-mistakes
+    steps:
+      - uses: actions/checkout@v5
+      - if: runner.os == 'Linux'
+        run: sudo apt-get update && sudo apt-get install --yes musl-tools
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target "$PLATFORM" --no-self-update
+      - run: cargo build --locked --release --package idempotency-check --target "$PLATFORM"
+      - name: Start and pack the binary
+        run: |
+          "target/$PLATFORM/release/$BINARY" --version
+          tar -czf "idempotency-check-$PLATFORM.tar.gz" LICENSE -C "target/$PLATFORM/release" "$BINARY"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package-${{ matrix.target }}
+          path: idempotency-check-*.tar.gz
+          if-no-files-found: error
+
   publish:
-    needs: [checks, package]
+    needs: [checks, package, checker]
     runs-on: ubuntu-latest
     permissions:
       contents: write
@@ -57,8 +91,9 @@ jobs:
           labels: ${{ steps.metadata.outputs.labels }}
       - uses: actions/download-artifact@v4
         with:
-          name: package
+          pattern: package-*
+          merge-multiple: true
           path: package
-      - run: gh release create "$GITHUB_REF_NAME" package/*.deb --verify-tag --notes "See CHANGELOG.md."
+      - run: gh release create "$GITHUB_REF_NAME" package/* --verify-tag --notes "See CHANGELOG.md."
         env:
           GH_TOKEN: ${{ github.token }}
