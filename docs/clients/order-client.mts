@@ -4,6 +4,7 @@
 //
 // Each run persists the order from standard input, then sends all pending orders. Give every order a
 // `channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
+// The exit code is 1 if an order was rejected or is still pending.
 //
 // Node.js 22.18 and later run this file as it is; for earlier ones compile it: `npx tsc --module nodenext order-client.mts`. A shop
 // that keeps its orders in its own database imports `send`.
@@ -14,8 +15,10 @@ import { fileURLToPath } from "node:url";
 
 const TIMEOUT = 10_000; // milliseconds per attempt: above the service's wait limit (5 s)
 const BUDGET = Number(process.env.SHOP_BUDGET ?? 60) * 1_000; // per order and run; the next run continues
+const EXISTS = ["DuplicateOrder", "IdempotencyKeyExpired"]; // created under another key, or before the TTL
+const REJECTED = ["InvalidRequest"]; // the order itself is wrong: correct it, and send it with a new key
 
-type Reply = { error?: string; message?: string; links?: { order?: string; self?: string; operation?: string } };
+type Reply = { error?: string; detail?: string; message?: string; links?: { order?: string; self?: string; operation?: string } };
 
 /** Persists the order under a new idempotency key. In a shop, do this in the transaction that stores the purchase. */
 function remember(folder: string, order: string): void {
@@ -32,20 +35,26 @@ async function attempt(url: string, key: string, order: string): Promise<[number
   const headers = { Authorization: `Bearer ${process.env.SHOP_KEY}`, "Content-Type": "application/json", "Idempotency-Key": key };
   try {
     const signal = AbortSignal.timeout(TIMEOUT);
-    const response = await fetch(`${url}/v1/orders`, { method: "POST", headers, body: order, signal });
+    const endpoint = `${url.replace(/\/+$/, "")}/v1/orders`;
+    const response = await fetch(endpoint, { method: "POST", headers, body: order, signal });
     const pause = Number(response.headers.get("Retry-After")) * 1_000 || 0;
     const reply = (await response.json().catch(() => ({}))) as Reply; // such as a proxy's error page
-    const isOurs = "links" in reply || "error" in reply;
+    const { status } = response;
+    if (!("links" in reply || "error" in reply)) {
+      console.error(`${status} from ${endpoint} is not the order service's response`);
+      return [0, {}, pause];
+    }
     const inProgress = reply.error === "IdempotencyKeyInProgress"; // a 409 to retry, unlike a conflict
-    const isFinal = isOurs && response.status < 500 && ![408, 429].includes(response.status) && !inProgress;
-    return [isFinal ? response.status : 0, reply, pause];
+    const isCreated = [200, 201].includes(status) && "links" in reply;
+    const isClientError = status >= 400 && status < 500 && ![408, 429].includes(status) && !inProgress;
+    return [isCreated || isClientError ? status : 0, reply, pause];
   } catch {
     return [0, {}, 0];
   }
 }
 
-/** The result of `send`. Without a `reply` the order is still pending: retry later with the same key. */
-type Outcome = { summary: string; reply?: Reply };
+/** The result of `send`. Retry a pending order later, with the same key. */
+type Outcome = { state: "created" | "rejected" | "pending"; summary: string; reply?: Reply };
 
 /** Retries with the same key and payload until the outcome is known or the budget is used up. */
 export async function send(url: string, key: string, order: string): Promise<Outcome> {
@@ -53,16 +62,19 @@ export async function send(url: string, key: string, order: string): Promise<Out
   let [status, reply, wait] = await attempt(url, key, order);
   for (let longest = 500; status === 0; longest = Math.min(longest * 2, 30_000)) {
     const pause = Math.max(wait, Math.random() * longest);
-    if (Date.now() + pause > end) return { summary: "pending: outcome unknown, the next run retries" };
+    if (Date.now() + pause > end) return { state: "pending", summary: "pending: outcome unknown, the next run retries" };
     await sleep(pause);
     [status, reply, wait] = await attempt(url, key, order);
   }
-  if (status === 401 || status === 403) return { summary: `pending: needs a valid API key: ${reply.error}` };
-  // These two errors mean that the order exists: under another key, or from before the TTL.
-  const exists = status < 300 || ["DuplicateOrder", "IdempotencyKeyExpired"].includes(reply.error ?? "");
-  // Any other error is final. Correct the order, and send it with a new key.
-  const made = reply.links?.order ?? reply.links?.self ?? reply.links?.operation;
-  return { summary: exists ? `${made}` : `rejected: ${reply.error}: ${reply.message}`, reply };
+  if (status < 300 || EXISTS.includes(reply.error ?? "")) {
+    const link = reply.links?.order ?? reply.links?.self ?? reply.links?.operation;
+    return { state: "created", summary: `${link}`, reply };
+  }
+  if (REJECTED.includes(reply.error ?? "")) {
+    return { state: "rejected", summary: `rejected: ${reply.error}: ${reply.message}`, reply };
+  }
+  // Any other error, such as a wrong URL or API key, is no verdict on the order. Keep it.
+  return { state: "pending", summary: `pending: ${status} from ${url}: ${reply.detail ?? "check the URL"}` };
 }
 
 async function run(url: string, folder: string): Promise<void> {
@@ -71,11 +83,11 @@ async function run(url: string, folder: string): Promise<void> {
   if (purchase) remember(folder, purchase);
   for (const file of fs.readdirSync(folder).filter((name) => name.endsWith(".json"))) {
     const key = file.slice(0, -".json".length);
-    const { summary, reply } = await send(url, key, fs.readFileSync(`${folder}/${file}`, "utf8"));
-    if (reply) {
-      fs.writeFileSync(`${folder}/${key}.response`, JSON.stringify(reply));
-      fs.unlinkSync(`${folder}/${file}`);
-    }
+    const { state, summary, reply } = await send(url, key, fs.readFileSync(`${folder}/${file}`, "utf8"));
+    if (reply) fs.writeFileSync(`${folder}/${key}.response`, JSON.stringify(reply));
+    if (state === "created") fs.unlinkSync(`${folder}/${file}`);
+    if (state === "rejected") fs.renameSync(`${folder}/${file}`, `${folder}/${key}.rejected`);
+    if (state !== "created") process.exitCode = 1;
     console.log(key, summary);
   }
 }

@@ -5,9 +5,12 @@
 //
 // Each run persists the order from standard input, then sends all pending orders. Give every order a
 // `channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
+// The exit code is 1 if an order was rejected or is still pending.
 
 const TIMEOUT = 10; // seconds per attempt: above the service's wait limit (5 s)
 define('BUDGET', (float) ($_SERVER['SHOP_BUDGET'] ?? 60)); // seconds per order and run; the next run continues
+const EXISTS = ['DuplicateOrder', 'IdempotencyKeyExpired']; // created under another key, or before the TTL
+const REJECTED = ['InvalidRequest']; // the order itself is wrong: correct it, and send it with a new key
 
 /** Persists the order under a new idempotency key. In a shop, do this in the transaction that stores the purchase. */
 function remember(string $folder, string $order): void
@@ -26,21 +29,26 @@ function attempt(string $url, string $key, string $order): array
     $headers = ['Authorization: Bearer ' . getenv('SHOP_KEY'), 'Content-Type: application/json', "Idempotency-Key: $key"];
     $options = ['method' => 'POST', 'header' => $headers, 'content' => $order, 'timeout' => TIMEOUT,
         'ignore_errors' => true, 'follow_location' => 0];
-    $text = @file_get_contents("$url/v1/orders", false, stream_context_create(['http' => $options]));
+    $endpoint = rtrim($url, '/') . '/v1/orders';
+    $text = @file_get_contents($endpoint, false, stream_context_create(['http' => $options]));
     if ($text === false) {
         return [0, [], 0];
     }
     $reply = json_decode($text, true) ?? []; // such as a proxy's error page
     $status = (int) explode(' ', $http_response_header[0])[1];
     $pauses = preg_filter('/^retry-after: *(\d+)$/i', '$1', $http_response_header);
-    $isOurs = isset($reply['links']) || isset($reply['error']);
+    if (!isset($reply['links']) && !isset($reply['error'])) {
+        error_log("$status from $endpoint is not the order service's response");
+        return [0, [], (int) reset($pauses)];
+    }
     $inProgress = ($reply['error'] ?? '') === 'IdempotencyKeyInProgress'; // a 409 to retry, unlike a conflict
-    $isFinal = $isOurs && $status < 500 && !in_array($status, [408, 429]) && !$inProgress;
-    return [$isFinal ? $status : 0, $reply, (int) reset($pauses)];
+    $isCreated = in_array($status, [200, 201]) && isset($reply['links']);
+    $isClientError = $status >= 400 && $status < 500 && !in_array($status, [408, 429]) && !$inProgress;
+    return [$isCreated || $isClientError ? $status : 0, $reply, (int) reset($pauses)];
 }
 
-/** Retries with the same key and payload until the outcome is known, and describes it. */
-function send(string $url, string $intent): string
+/** Retries with the same key and payload until the outcome is known. Returns whether the order exists, and a summary. */
+function send(string $url, string $intent): array
 {
     $key = basename($intent, '.json');
     $end = microtime(true) + BUDGET;
@@ -51,21 +59,24 @@ function send(string $url, string $intent): string
         }
         $pause = max($wait, $longest * mt_rand() / mt_getrandmax());
         if (microtime(true) + $pause > $end) {
-            return 'pending: outcome unknown, the next run retries';
+            return [false, 'pending: outcome unknown, the next run retries'];
         }
         usleep((int) ($pause * 1_000_000));
     }
-    if ($status === 401 || $status === 403) {
-        return "pending: needs a valid API key: {$reply['error']}";
+    $error = $reply['error'] ?? '';
+    $stem = dirname($intent) . "/$key";
+    if ($status < 300 || in_array($error, EXISTS, true)) {
+        file_put_contents("$stem.response", json_encode($reply));
+        unlink($intent);
+        return [true, $reply['links']['order'] ?? $reply['links']['self'] ?? $reply['links']['operation']];
     }
-    file_put_contents(dirname($intent) . "/$key.response", json_encode($reply));
-    unlink($intent);
-    // These two errors mean that the order exists: under another key, or from before the TTL.
-    if ($status < 300 || in_array($reply['error'], ['DuplicateOrder', 'IdempotencyKeyExpired'])) {
-        return $reply['links']['order'] ?? $reply['links']['self'] ?? $reply['links']['operation'];
+    if (in_array($error, REJECTED, true)) {
+        file_put_contents("$stem.response", json_encode($reply));
+        rename($intent, "$stem.rejected");
+        return [false, "rejected: $error: {$reply['message']}"];
     }
-    // Any other error is final. Correct the order, and send it with a new key.
-    return "rejected: {$reply['error']}: {$reply['message']}";
+    // Any other error, such as a wrong URL or API key, is no verdict on the order. Keep it.
+    return [false, "pending: $status from $url: " . ($reply['detail'] ?? 'check the URL')];
 }
 
 [, $url, $folder] = $argv;
@@ -74,7 +85,12 @@ $purchase = trim(stream_get_contents(STDIN));
 if ($purchase !== '') {
     remember($folder, $purchase);
 }
+$exitCode = 0;
 foreach (glob("$folder/*.json") as $intent) {
-    $summary = send($url, $intent);
+    [$exists, $summary] = send($url, $intent);
     echo basename($intent, '.json'), " $summary\n";
+    if (!$exists) {
+        $exitCode = 1;
+    }
 }
+exit($exitCode);

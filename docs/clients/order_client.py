@@ -4,6 +4,7 @@
 
 Each run persists the order from standard input, then sends all pending orders. Give every order a
 `channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
+The exit code is 1 if an order was rejected or is still pending.
 """
 
 import json
@@ -19,6 +20,8 @@ from urllib.request import Request, urlopen
 
 TIMEOUT = 10  # seconds per attempt: above the service's wait limit (5 s)
 BUDGET = float(os.environ.get("SHOP_BUDGET", "60"))  # seconds per order and run; the next run continues
+EXISTS = ("DuplicateOrder", "IdempotencyKeyExpired")  # created under another key, or before the TTL
+REJECTED = ("InvalidRequest",)  # the order itself is wrong: correct it, and send it with a new key
 
 
 def remember(folder: Path, order: str) -> None:
@@ -34,7 +37,7 @@ def remember(folder: Path, order: str) -> None:
 def attempt(url: str, key: str, order: bytes) -> tuple[int, dict, float]:
     """Makes one attempt. Returns the status (0: outcome unknown), the body and the Retry-After delay."""
     headers = {"Authorization": f"Bearer {os.environ['SHOP_KEY']}", "Content-Type": "application/json"}
-    request = Request(f"{url}/v1/orders", order, {**headers, "Idempotency-Key": key})
+    request = Request(f"{url.rstrip('/')}/v1/orders", order, {**headers, "Idempotency-Key": key})
     try:
         try:
             response = urlopen(request, timeout=TIMEOUT)
@@ -49,33 +52,37 @@ def attempt(url: str, key: str, order: bytes) -> tuple[int, dict, float]:
         reply = json.loads(text)
     except ValueError:  # such as a proxy's error page
         reply = {}
-    is_ours = "links" in reply or "error" in reply
+    if not isinstance(reply, dict) or not ("links" in reply or "error" in reply):
+        print(f"{status} from {request.full_url} is not the order service's response", file=sys.stderr)
+        status, reply = 0, {}
     in_progress = reply.get("error") == "IdempotencyKeyInProgress"  # a 409 to retry, unlike a conflict
-    is_final = is_ours and status < 500 and status not in (408, 429) and not in_progress
-    return status if is_final else 0, reply, float(pause) if pause.isdigit() else 0
+    is_created = status in (200, 201) and "links" in reply
+    is_client_error = 400 <= status < 500 and status not in (408, 429) and not in_progress
+    return status if is_created or is_client_error else 0, reply, float(pause) if pause.isdigit() else 0
 
 
-def send(url: str, intent: Path) -> str:
-    """Retries with the same key and payload until the outcome is known, and describes it."""
+def send(url: str, intent: Path) -> tuple[bool, str]:
+    """Retries with the same key and payload until the outcome is known. Returns whether the order exists, and a summary."""
     end, longest = time.monotonic() + BUDGET, 0.5
     while True:
         status, reply, wait = attempt(url, intent.stem, intent.read_bytes())
-        if status in (401, 403):
-            return f"pending: needs a valid API key: {reply['error']}"
         if status:
             break
         pause, longest = max(wait, random.uniform(0, longest)), min(longest * 2, 30)
         if time.monotonic() + pause > end:
-            return "pending: outcome unknown, the next run retries"
+            return False, "pending: outcome unknown, the next run retries"
         time.sleep(pause)
-    intent.with_suffix(".response").write_text(json.dumps(reply), encoding="utf-8")
-    intent.unlink()
-    # These two errors mean that the order exists: under another key, or from before the TTL.
-    if status < 300 or reply["error"] in ("DuplicateOrder", "IdempotencyKeyExpired"):
+    if status < 300 or reply.get("error") in EXISTS:
+        intent.with_suffix(".response").write_text(json.dumps(reply), encoding="utf-8")
+        intent.unlink()
         links = reply["links"]
-        return links.get("order") or links.get("self") or links["operation"]
-    # Any other error is final. Correct the order, and send it with a new key.
-    return f"rejected: {reply['error']}: {reply['message']}"
+        return True, links.get("order") or links.get("self") or links["operation"]
+    if reply.get("error") in REJECTED:
+        intent.with_suffix(".response").write_text(json.dumps(reply), encoding="utf-8")
+        intent.rename(intent.with_suffix(".rejected"))
+        return False, f"rejected: {reply['error']}: {reply['message']}"
+    # Any other error, such as a wrong URL or API key, is no verdict on the order. Keep it.
+    return False, f"pending: {status} from {url}: {reply.get('detail', 'check the URL')}"
 
 
 if __name__ == "__main__":
@@ -83,5 +90,10 @@ if __name__ == "__main__":
     place.mkdir(exist_ok=True)
     if purchase := sys.stdin.read().strip():
         remember(place, purchase)
+    exit_code = 0
     for waiting in place.glob("*.json"):
-        print(waiting.stem, send(address, waiting), flush=True)
+        exists, summary = send(address, waiting)
+        print(waiting.stem, summary, flush=True)
+        if not exists:
+            exit_code = 1
+    sys.exit(exit_code)

@@ -96,10 +96,10 @@ async function main() {
   const orders = await jobs.createQueue({
     name: 'orders',
     process: async ({ data: { key, order } }) => {
-      const { summary, reply } = await send(service, key, order);
+      const { state, summary, reply } = await send(service, key, order);
       // A job that fails is done again, with the same key and the same bytes.
-      if (!reply) throw new Error(summary);
-      if (summary.startsWith('rejected')) console.error(summary, reply.details);
+      if (state === 'pending') throw new Error(summary);
+      if (state === 'rejected') console.error(summary, reply.details);
     },
   });
   await jobs.start();
