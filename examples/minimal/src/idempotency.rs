@@ -1,18 +1,20 @@
 //! The pattern: claim the key, execute the command and store the response in one transaction.
-//! Start with [`run`]. This file uses nothing else from the example, so it can be copied as it is.
+//! Start with [`run`]. Copy this file as it is, with `mod dialect` for your database.
 
 use actix_web::body::BoxBody;
 use actix_web::error::InternalError;
-use actix_web::http::{StatusCode, header};
+use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, Responder};
+use diesel::connection::SimpleConnection;
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
+use diesel::result::Error::SerializationError;
 use diesel::sql_types::BigInt;
 use serde::Serialize;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-type Db = diesel::SqliteConnection;
+use crate::dialect::{Db, UNIX_TIME, try_lock};
 
 /// How long a response is replayed. Afterwards its key executes again, so choose a TTL longer than
 /// any client keeps retrying.
@@ -27,6 +29,7 @@ diesel::table! {
         fingerprint -> Binary,
         expires_at -> BigInt,
         response_status -> Integer,
+        response_type -> Text,
         response_location -> Nullable<Text>,
         response_body -> Text,
     }
@@ -34,14 +37,14 @@ diesel::table! {
 
 /// Unix time by the database's clock, on which all instances of the service agree.
 fn now() -> SqlLiteral<BigInt> {
-    diesel::dsl::sql("unixepoch()")
+    diesel::dsl::sql(UNIX_TIME)
 }
 
 /// Executes a command at most once per client and key.
 ///
-/// `execute` must write only through the connection it is given. If it returns `Ok`, its writes
-/// and its response commit together. If it returns `Err` or the process dies, everything rolls back
-/// and the key is free for a retry.
+/// `execute` must write only through the connection it is given. A success commits with its writes.
+/// A rejection (`Ok` with a 4xx) is stored and replayed too, but its writes are undone. After `Err`
+/// or a crash, everything rolls back and the key is free for a retry.
 pub fn run<E: From<diesel::result::Error>>(
     db: &mut Db,
     request: &Request,
@@ -51,25 +54,37 @@ pub fn run<E: From<diesel::result::Error>>(
         let this_key = operations::table
             .filter(operations::client_id.eq(&request.client_id))
             .filter(operations::idempotency_key.eq(&request.idempotency_key));
-        diesel::delete(this_key.filter(operations::expires_at.le(now()))).execute(db)?;
 
-        // 1. Claim the key. A concurrent request waits until the winner commits or rolls back.
-        let claimed = diesel::insert_into(operations::table)
-            .values((request, operations::expires_at.eq(now() + TTL_SECONDS)))
-            .on_conflict((operations::client_id, operations::idempotency_key))
-            .do_nothing()
-            .returning(operations::id)
-            .get_result(db)
-            .optional()?;
+        // 1. Claim the key. The unique constraint picks the winner; the lock only spares the
+        //    others an unlimited wait for it.
+        let mut claimed = None;
+        if try_lock(db, request.lock_id())? {
+            diesel::delete(this_key.filter(operations::expires_at.le(now()))).execute(db)?;
+            claimed = diesel::insert_into(operations::table)
+                .values((request, operations::expires_at.eq(now() + TTL_SECONDS)))
+                .on_conflict((operations::client_id, operations::idempotency_key))
+                .do_nothing()
+                .returning(operations::id)
+                .get_result(db)
+                .optional()?;
+        }
         let Some(id) = claimed else {
-            let columns = (operations::id, operations::fingerprint, Response::as_select());
-            let (id, fingerprint, response): (i64, Vec<u8>, Response) = this_key.select(columns).first(db)?;
-            let is_retry = fingerprint == request.fingerprint;
-            return Ok(if is_retry { Outcome::Replayed(id, response) } else { Outcome::Conflict });
+            let is_retry = operations::fingerprint.eq(&request.fingerprint);
+            let columns = (is_retry, operations::id, Response::as_select());
+            let stored = this_key.filter(operations::expires_at.gt(now())).select(columns);
+            return Ok(match stored.first(db).optional()? {
+                Some((true, id, response)) => Outcome::Replayed(id, response),
+                Some(_) => Outcome::Conflict,
+                None => Outcome::InProgress,
+            });
         };
 
         // 2. Execute the command.
+        db.batch_execute("SAVEPOINT command")?;
         let response = execute(db)?;
+        if response.status >= 400 {
+            db.batch_execute("ROLLBACK TO SAVEPOINT command")?;
+        }
 
         // 3. Store the response.
         diesel::update(this_key).set(&response).execute(db)?;
@@ -110,9 +125,14 @@ impl Request {
             let detail = format!("Send an Idempotency-Key header of 1 to {MAX_KEY_LENGTH} ASCII characters.");
             return Err(problem(StatusCode::BAD_REQUEST, &detail));
         }
-        let intent = serde_json::to_vec(&(http.method().as_str(), http.path(), http.query_string(), payload))?;
-        let fingerprint = Sha256::digest(intent).to_vec();
+        let intent = (http.method().as_str(), http.path(), http.query_string(), payload);
+        let fingerprint = Sha256::digest(serde_json::to_vec(&intent).map_err(internal_error)?).to_vec();
         Ok(Self { client_id: client_id.to_owned(), idempotency_key: key.to_owned(), fingerprint })
+    }
+
+    fn lock_id(&self) -> i64 {
+        let hash = Sha256::digest(format!("{}\n{}", self.client_id, self.idempotency_key));
+        i64::from_be_bytes(std::array::from_fn(|index| hash[index]))
     }
 }
 
@@ -122,6 +142,8 @@ impl Request {
 pub struct Response {
     #[diesel(column_name = response_status)]
     pub status: i32,
+    #[diesel(column_name = response_type)]
+    pub content_type: String,
     #[diesel(column_name = response_location)]
     pub location: Option<String>,
     /// JSON, kept as text so that a replay has the same bytes.
@@ -130,8 +152,27 @@ pub struct Response {
 }
 
 impl Response {
-    pub fn new(status: StatusCode, location: Option<String>, body: &serde_json::Value) -> Self {
-        Self { status: status.as_u16().into(), location, body: body.to_string() }
+    /// The same body that `HttpResponse::json` would send.
+    pub fn json(status: StatusCode, location: Option<String>, body: &impl Serialize) -> QueryResult<Self> {
+        let body = serde_json::to_string(body).map_err(|error| SerializationError(error.into()))?;
+        Ok(Self { status: status.as_u16().into(), content_type: "application/json".to_owned(), location, body })
+    }
+
+    /// A rejection in the format of RFC 9457.
+    pub fn problem(status: StatusCode, detail: &str) -> Self {
+        let body = json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
+        let content_type = "application/problem+json".to_owned();
+        Self { status: status.as_u16().into(), content_type, location: None, body: body.to_string() }
+    }
+
+    fn into_http(self, headers: &[(&str, &str)]) -> HttpResponse {
+        let status = u16::try_from(self.status).ok().and_then(|code| StatusCode::from_u16(code).ok());
+        let mut http = HttpResponse::build(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR));
+        let location = self.location.as_deref().map(|path| ("Location", path));
+        for header in headers.iter().copied().chain(location) {
+            http.insert_header(header);
+        }
+        http.content_type(self.content_type).body(self.body)
     }
 }
 
@@ -141,6 +182,8 @@ pub enum Outcome {
     Replayed(i64, Response),
     /// The key was already used for a different request.
     Conflict,
+    /// A request that has not committed yet holds the lock.
+    InProgress,
 }
 
 impl Responder for Outcome {
@@ -153,20 +196,22 @@ impl Responder for Outcome {
             Self::Conflict => {
                 return problem(StatusCode::CONFLICT, "This Idempotency-Key was used for a different request.").into();
             }
+            Self::InProgress => {
+                let detail = "An earlier request is still in progress. Retry with the same Idempotency-Key.";
+                return Response::problem(StatusCode::CONFLICT, detail).into_http(&[("Retry-After", "1")]);
+            }
         };
-        let status = u16::try_from(response.status).ok().and_then(|code| StatusCode::from_u16(code).ok());
-        let mut http = HttpResponse::build(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR));
-        http.insert_header(("Idempotent-Replayed", replayed)).insert_header(("Operation-Id", id));
-        if let Some(location) = response.location {
-            http.insert_header((header::LOCATION, location));
-        }
-        http.content_type("application/json").body(response.body)
+        response.into_http(&[("Idempotent-Replayed", replayed), ("Operation-Id", &id.to_string())])
     }
 }
 
-/// An error response in the format of RFC 9457.
+/// An error that is not stored, in the same format as [`Response::problem`].
 pub fn problem(status: StatusCode, detail: &str) -> actix_web::Error {
-    let body = json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
-    let response = HttpResponse::build(status).content_type("application/problem+json").json(body);
-    InternalError::from_response(detail.to_owned(), response).into()
+    InternalError::from_response(detail.to_owned(), Response::problem(status, detail).into_http(&[])).into()
+}
+
+/// Logs `error`, and gives the client a 500 without its details.
+pub fn internal_error(error: impl std::fmt::Display) -> actix_web::Error {
+    eprintln!("internal error: {error}");
+    problem(StatusCode::INTERNAL_SERVER_ERROR, "Internal error. Retry with the same Idempotency-Key.")
 }

@@ -7,6 +7,7 @@ CREATE TABLE IF NOT EXISTS operations (
     expires_at        BIGINT NOT NULL, -- Unix time in seconds
     -- The stored response. Only the transaction that inserts the row ever sees the defaults.
     response_status   INTEGER NOT NULL DEFAULT 0,
+    response_type     TEXT NOT NULL DEFAULT '',
     response_location TEXT,
     response_body     TEXT NOT NULL DEFAULT '',
     -- Picks the one request that executes.
@@ -22,3 +23,10 @@ CREATE TABLE IF NOT EXISTS orders (
     quantity  INTEGER NOT NULL,
     status    TEXT NOT NULL DEFAULT 'accepted'
 );
+
+-- A SKU without a row is never out of stock.
+CREATE TABLE IF NOT EXISTS stock (
+    sku       TEXT PRIMARY KEY,
+    available INTEGER NOT NULL
+);
+INSERT INTO stock VALUES ('RARE', 1) ON CONFLICT DO NOTHING;
