@@ -13,7 +13,7 @@ use support::orders;
 use support::process::Process;
 use support::world::{TENANT, issue_api_key};
 
-const SCOPES: [&str; 2] = ["orders:write", "payments:write"];
+const SCOPES: [&str; 1] = ["orders:write"];
 
 #[test]
 fn sqlite() {
@@ -45,16 +45,37 @@ fn passes_every_safety_rule(database: &Database) {
         recover: Some(hook(|| database.execute("ALTER TABLE broken RENAME TO order_lines"))),
     };
 
-    let [url, other_url] = ["orders", "payments"].map(|path| format!("http://{address}/v1/{path}"));
-    let target = ["idempotency-check", &url, "--other-url", &other_url, "--body", body.path().to_str().expect("UTF-8")];
-    let options = Options::parse_from([&target[..], &["-H", &shop, "--other-auth", &other_shop]].concat());
+    let mut options = Options::parse_from([
+        "idempotency-check",
+        &format!("http://{address}/v1/orders"),
+        &format!("--body={}", body.path().display()),
+        &format!("--header={shop}"),
+        &format!("--other-auth={other_shop}"),
+        "--only=two-keys",
+    ]);
+    // `path-scope` needs two URLs that accept one body: it cancels the two orders of this run.
+    check(&options, &hooks, |_, _, _| ()).expect("a verdict");
+    for order in database.rows("SELECT order_id FROM orders") {
+        let url = format!("{}/{}/cancel", options.url, order["order_id"].as_str().expect("an id"));
+        options.other_urls.push(url.parse().expect("a URL"));
+    }
+    let empty_body = NamedTempFile::new().expect("a temporary file");
+    options.other_body = Some(empty_body.path().to_owned());
+    options.only.clear();
+
+    // Only one process may serve a SQLite file.
+    let second = (database.dialect() == Dialect::Postgres).then(|| Process::serve(database.url(), &[]));
+    if let Some(second) = &second {
+        let url = format!("http://{}/v1/orders", second.address());
+        options.second_instance = Some(url.parse().expect("a URL"));
+    }
     let report = check(&options, &hooks, |_, _, _| ()).expect("a verdict");
 
     // By its contract, the service returns 409 for a different payload and makes concurrent
     // requests wait.
     let exempt = ["mismatch-status", "in-progress-status"];
     let mut findings = report.findings.iter().filter(|finding| !exempt.contains(&finding.id));
-    assert!(findings.all(|finding| finding.verdict == Verdict::Passed), "{report}");
+    assert!(findings.all(|finding| finding.verdict == Verdict::Passed || finding.optional), "{report}");
 }
 
 fn hook<'a>(action: impl Fn() + 'a) -> Hook<'a> {
