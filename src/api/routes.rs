@@ -118,6 +118,7 @@ fn method_not_allowed(request: &HttpRequest, allow: &str) -> HttpResponse {
     response
 }
 
-async fn not_found() -> Result<HttpResponse, ApiError> {
-    Err(Problem::new(Code::RouteNotFound, "No route matches this path.").into())
+async fn not_found(request: HttpRequest) -> Result<HttpResponse, ApiError> {
+    let detail = format!("No route matches the path {:.200}.", request.path());
+    Err(Problem::new(Code::RouteNotFound, detail).into())
 }

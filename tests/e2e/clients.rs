@@ -42,8 +42,9 @@ impl Client {
             .expect("make test-clients installs it");
         client.stdin.take().expect("it is a pipe").write_all(order.as_bytes()).expect("it reads the order");
         let Output { status, stdout, .. } = client.wait_with_output().expect("it ends");
-        assert!(status.success(), "{status}");
         let said = String::from_utf8(stdout).expect("it prints text");
+        let all_exist = !said.contains(" pending: ") && !said.contains(" rejected: ");
+        assert_eq!(status.code(), Some(i32::from(!all_exist)), "{said}");
         let lines = said.lines().filter_map(|line| line.split_once(' '));
         lines.map(|(key, became)| (key.to_owned(), became.to_owned())).collect()
     }
@@ -120,17 +121,35 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
     // A key that is not valid costs no order: it waits for a valid one.
     let unauthenticated = Client { key: "osk_0".to_owned(), ..client };
     let (key, became) = unauthenticated.send(ORDER, PATIENT);
-    assert_eq!(
-        (became.as_str(), unauthenticated.waiting()),
-        ("pending: needs a valid API key: Unauthenticated", vec![key])
-    );
+    assert!(became.starts_with("pending: 401 "), "{became}");
+    assert_eq!(unauthenticated.waiting(), [key]);
     assert_eq!(orders().len(), 3);
+}
+
+fn keeps_the_order_until_the_url_is_right(start: &'static [&'static str]) {
+    let database = Database::empty(Dialect::Sqlite);
+    let service = Process::serve(database.url(), &[]);
+    let folder = tempfile::tempdir().expect("a directory for the intents");
+    let url = format!("http://{}/", service.address());
+    let mistyped = Client { start, folder, url: format!("{url}v1"), key: new_key(&database) };
+    let (key, summary) = mistyped.send(ORDER, PATIENT);
+    assert!(summary.starts_with("pending: 404 ") && summary.contains("/v1/v1/orders"), "{summary}");
+
+    // The slash at the end of the corrected URL does no harm.
+    let corrected = Client { url, ..mistyped };
+    assert_eq!(corrected.send("", PATIENT).0, key);
+    assert_eq!(database.count("orders"), 1);
 }
 
 macro_rules! clients {
     ($($client:ident: $start:expr;)*) => {$(
         mod $client {
             use super::{Dialect, keeps_the_guarantee};
+
+            #[test]
+            fn a_mistyped_url_costs_no_order() {
+                super::keeps_the_order_until_the_url_is_right($start);
+            }
 
             #[test]
             fn sqlite() {
