@@ -294,7 +294,7 @@ query_parameters! {
             values: Values::Text,
         },
         Parameter { name: "status", doc: "Filter by status.", values: Values::OneOf(Status::TEXTS) },
-        Parameter { name: "channel", doc: "Filter by channel. Empty selects orders without one.", values: Values::Text },
+        Parameter { name: "channel", doc: "Filter by channel.", values: Values::Text },
         Parameter {
             name: "externalOrderId",
             doc: "Filter by the shop's order id. Without `channel`, searches the first 2,000 channels.",

@@ -81,7 +81,7 @@ impl Parameter {
     pub(in crate::api) fn to_openapi(&self) -> path::Parameter {
         let string = ObjectBuilder::new().schema_type(Type::String);
         let schema = match self.values {
-            Values::Text | Values::Cursor => string,
+            Values::Text | Values::Cursor => string.min_length(Some(1)),
             Values::OneOf(values) => string.enum_values(Some(values.iter().copied())),
             Values::Timestamp => timestamp("RFC 3339, with an offset."),
             Values::Limit => {
@@ -150,6 +150,9 @@ impl Query {
         for (name, value) in pairs.into_inner().into_iter().take(100) {
             if !names.contains(&name.as_str()) {
                 query.reject("", "UnknownParameter", &format!("The parameters are {}.", names.join(", ")));
+            } else if value.is_empty() {
+                // Matching an unset variable would find nothing, and ignoring it everything.
+                query.reject(&name, "Empty", "Send a value, or omit the parameter.");
             } else if value.contains('\0') {
                 // PostgreSQL would fail the whole statement on this character.
                 query.reject(&name, "ZeroCharacter", "The character U+0000 cannot be in a value.");
@@ -225,9 +228,11 @@ mod tests {
 
     use super::*;
 
+    const SEARCH: Parameter = Parameter { name: "q", doc: "", values: Values::Text };
+
     fn violations(query: &str) -> Vec<(String, &'static str)> {
         let request = TestRequest::with_uri(&format!("/v1/orders?{query}")).to_http_request();
-        let query = Query::parse(&request, &[LIMIT, CURSOR]).validate();
+        let query = Query::parse(&request, &[LIMIT, CURSOR, SEARCH]).validate();
         let details = query.err().map(|problem| problem.details).unwrap_or_default();
         details.into_iter().map(|violation| (violation.pointer, violation.code)).collect()
     }
@@ -237,6 +242,13 @@ mod tests {
         assert_eq!(violations("limit=%00"), [("/limit".to_owned(), "ZeroCharacter")]);
         assert_eq!(violations("limit=5&limit=6"), [("/limit".to_owned(), "Repeated")]);
         assert_eq!(violations("limit=5"), []);
+    }
+
+    #[test]
+    fn an_empty_parameter_is_rejected() {
+        for query in ["q=", "q", "q=&limit=5"] {
+            assert_eq!(violations(query), [("/q".to_owned(), "Empty")], "{query}");
+        }
     }
 
     #[test]

@@ -83,7 +83,7 @@ on_both_databases! {
         ] {
             assert_eq!(found(&shop, name).await, [order_id.as_str()], "{name}");
         }
-        for name in ["", "id", "THE-KEY", "2026/", "jana", "customer.example", "%", "the", "web", "' OR 1=1 --"] {
+        for name in ["id", "THE-KEY", "2026/", "jana", "customer.example", "%", "the", "web", "' OR 1=1 --"] {
             assert_eq!(found(&shop, name).await, [] as [String; 0], "{name}");
         }
         let other_tenant = world.caller("other", "shop", &["orders:read", "operations:read"]);

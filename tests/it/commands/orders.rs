@@ -205,7 +205,6 @@ on_both_databases! {
         let created_at = created_at.as_str().expect("an instant");
         for (query, expected) in [
             ("channel=web/sk".to_owned(), vec![0]),
-            ("channel=".to_owned(), vec![2]),
             ("externalOrderId=1".to_owned(), vec![1, 0]),
             ("externalOrderId=1&channel=web%2Fcz".to_owned(), vec![1]),
             ("customerId=ann".to_owned(), vec![2, 0]),
@@ -237,6 +236,7 @@ on_both_databases! {
             ("colour=red", vec![""]),
             // No text of the database holds U+0000; the second is hidden in what looks like a
             // cursor.
+            ("channel=&customerId=", vec!["/channel", "/customerId"]),
             ("channel=%00", vec!["/channel"]),
             ("cursor=312000", vec!["/cursor"]),
             ("limit=0&status=lost&createdTo=x", vec!["/limit", "/status", "/createdTo"]),
