@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::annotations::errors::error_responses;
 use super::annotations::examples::TIMESTAMP;
-use super::annotations::schemas::{SchemaFn, one_of};
+use super::annotations::schemas::{SchemaFn, open_enum};
 use super::http::error::ApiError;
 use super::http::reader::Reader;
 use crate::db;
@@ -130,11 +130,11 @@ struct View {
 }
 
 const WAY: SchemaFn =
-    || one_of(Intake::TEXTS, "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.");
+    || open_enum(Intake::TEXTS, "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.");
 const STATE: SchemaFn = || {
     let doc = "`working`: healthy. `resting`: unavailable, with the circuit breaker open. `missing`: not configured, so \
         its messages stay queued.";
-    one_of(ConnectionState::TEXTS, doc)
+    open_enum(ConnectionState::TEXTS, doc)
 };
 
 fn view_shop(shop: &Shop) -> ShopView {

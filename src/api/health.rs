@@ -27,13 +27,13 @@ pub async fn liveness() -> HttpResponse {
 }
 
 struct Alive;
-impl_schema!(Alive, "Alive", |_| object(
+impl_schema!(Alive, "Liveness", |_| object(
     "The process is running.",
     [("status", one_of(&["ok"], "Always `ok`.").into())]
 ));
 
 struct Ready;
-impl_schema!(Ready, "Ready", |_| {
+impl_schema!(Ready, "Readiness", |_| {
     object("The service is ready.", [("status", one_of(&["ready"], "Always `ready`.").into())])
 });
 

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
 use super::annotations::headers::IdempotencyHeaders;
-use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of, one_of_or_null};
+use super::annotations::schemas::{self, SchemaFn, command_schemas, open_enum, open_enum_or_null};
 use super::http::error::ApiError;
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::page::{self, Query, query_parameters};
@@ -87,7 +87,7 @@ pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
         (
             status = 200,
             description = "Decision recorded.",
-            body = DeliveriesResolveDone,
+            body = ShopIssueResolved,
             example = json!(command_result("done", "deliveryId", EXAMPLE_ID, "/v1/stuck")),
         ),
         ResolveIssueErrors,
@@ -102,7 +102,7 @@ pub async fn resolve_issue(
 }
 
 command_schemas! {
-    ResolveIssue => DeliveriesResolveDone("deliveryId");
+    ResolveIssue => ShopIssueResolved("deliveryId");
 }
 
 error_responses! {
@@ -117,7 +117,7 @@ query_parameters! {
 /// An outbox message that needs attention.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[schema(as = Stuck)]
+#[schema(as = DeadLetter)]
 struct View {
     /// When it started to need attention.
     #[schema(format = DateTime)]
@@ -152,7 +152,7 @@ struct View {
 /// A shop's webhook event that needs attention.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[schema(as = StuckDelivery)]
+#[schema(as = ShopIssue)]
 struct ShopEventView {
     /// When it started to need attention.
     #[schema(format = DateTime)]
@@ -188,16 +188,16 @@ struct ShopEventView {
 
 const REASON: SchemaFn = || {
     let doc = "`refused`: the ERP rejected the order. `unresolved`: the outcome is unknown, or retries have stopped.";
-    one_of(Reason::TEXTS, doc)
+    open_enum(Reason::TEXTS, doc)
 };
 const OUTCOME: SchemaFn =
-    || one_of_or_null(Outcome::TEXTS, "The outcome of the last attempt, or `null` if there was none.");
+    || open_enum_or_null(Outcome::TEXTS, "The outcome of the last attempt, or `null` if there was none.");
 const LINKS: SchemaFn = || schemas::links(&["operation", "order"]);
 
 /// A page of issues, newest first.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[schema(as = StuckPage)]
+#[schema(as = IssuePage)]
 struct Page {
     /// Outbox messages. A page has fewer than `limit` if their orders are very large.
     stuck: Vec<View>,

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
 use super::annotations::headers::IdempotencyHeaders;
-use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of};
+use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of, open_enum};
 use super::http::error::ApiError;
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::reader::Reader;
@@ -49,7 +49,7 @@ use crate::store::order::order_path;
         ),
     ),
     responses(
-        (status = 201, description = "Message queued.", body = MessagesSendDone, example = result_example),
+        (status = 201, description = "Message queued.", body = MessageQueued, example = result_example),
         SendMessageErrors,
     ),
     security(("apiKey" = ["messages:write"])),
@@ -90,7 +90,7 @@ pub async fn get_message(reader: Reader) -> Result<HttpResponse, ApiError> {
 }
 
 command_schemas! {
-    SendMessage => MessagesSendDone("messageId");
+    SendMessage => MessageQueued("messageId");
 }
 
 error_responses! {
@@ -129,8 +129,8 @@ const STATUS: SchemaFn = || {
     let doc = "The delivery status. `sent`: the mail server accepted it. `unresolved`: the outcome is unknown.";
     one_of(Status::TEXTS, doc)
 };
-const TEMPLATE: SchemaFn = || one_of(Template::TEXTS, "The template.");
-const LOCALE: SchemaFn = || one_of(Locale::TEXTS, "The language.");
+const TEMPLATE: SchemaFn = || open_enum(Template::TEXTS, "The template.");
+const LOCALE: SchemaFn = || open_enum(Locale::TEXTS, "The language.");
 const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
 
 const EXAMPLE_ID: &str = "msg_019adb5a34c27f10b6c9f1b0d5a1e9c4";

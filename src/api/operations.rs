@@ -178,7 +178,7 @@ pub async fn list_operations(reader: Reader) -> Result<HttpResponse, ApiError> {
         (
             status = 200,
             description = "Retry queued.",
-            body = OperationsRetryDone,
+            body = RetryScheduled,
             example = json!(command_result("processing", TARGET_FIELD, OPERATION_ID, OPERATION_PATH)),
         ),
         RetryOperationErrors,
@@ -230,7 +230,7 @@ pub async fn retry_operation(
         (
             status = 200,
             description = "Operation resolved.",
-            body = OperationsResolveDone,
+            body = OperationResolved,
             example = json!(command_result("succeeded", TARGET_FIELD, OPERATION_ID, OPERATION_PATH)),
         ),
         ResolveOperationErrors,
@@ -245,8 +245,8 @@ pub async fn resolve_operation(
 }
 
 command_schemas! {
-    RetryOperation => OperationsRetryDone(TARGET_FIELD);
-    ResolveOperation => OperationsResolveDone(TARGET_FIELD);
+    RetryOperation => RetryScheduled(TARGET_FIELD);
+    ResolveOperation => OperationResolved(TARGET_FIELD);
 }
 
 error_responses! {

@@ -75,7 +75,7 @@ use crate::store::shipment::{self, ShipmentRow};
         ),
     ),
     responses(
-        (status = 201, description = "Order created.", body = OrdersCreateDone, example = accepted_example),
+        (status = 201, description = "Order created.", body = OrderAccepted, example = accepted_example),
         CreateOrderErrors,
     ),
     security(("apiKey" = ["orders:write"])),
@@ -123,11 +123,11 @@ pub async fn create_order(app: Data<AppState>, request: Idempotent<CreateOrder>)
         }),
     ),
     responses(
-        (status = 201, description = "Order created.", body = OrdersPutDone, example = accepted_example),
+        (status = 201, description = "Order created.", body = OrderSaved, example = accepted_example),
         (
             status = 200,
             description = "Order replaced, or already up to date.",
-            body = OrdersPutDone,
+            body = OrderSaved,
             example = accepted_example,
         ),
         PutOrderErrors,
@@ -157,7 +157,7 @@ pub async fn put_order(app: Data<AppState>, request: Idempotent<PutOrder>) -> Re
         (
             status = 200,
             description = "Order cancelled, or cancellation queued for the ERP.",
-            body = OrdersCancelDone,
+            body = CancellationAccepted,
             example = json!(examples::command_result("cancelled", "orderId", ORDER_ID, ORDER_PATH)),
         ),
         CancelOrderErrors,
@@ -264,9 +264,9 @@ pub async fn list_orders(reader: Reader) -> Result<HttpResponse, ApiError> {
 }
 
 command_schemas! {
-    CreateOrder => OrdersCreateDone("orderId");
-    PutOrder => OrdersPutDone("orderId");
-    CancelOrder => OrdersCancelDone("orderId");
+    CreateOrder => OrderAccepted("orderId");
+    PutOrder => OrderSaved("orderId");
+    CancelOrder => CancellationAccepted("orderId");
 }
 
 error_responses! {
@@ -389,7 +389,7 @@ struct Page {
 }
 
 impl_schema!(Page, "OrderPage", |schemas| {
-    let entry = schemas.named("OrderEntry", |schemas| order_schema(schemas, NOT_IN_LISTS));
+    let entry = schemas.named("OrderSummary", |schemas| order_schema(schemas, NOT_IN_LISTS));
     let fields = [
         ("orders", ArrayBuilder::new().items(entry).into()),
         ("nextCursor", nullable_text("The cursor of the next page, or `null` on the last.").into()),

@@ -51,7 +51,7 @@ use crate::store::payment::{self, Payment};
         }),
     ),
     responses(
-        (status = 201, description = "Payment recorded.", body = PaymentsCreateDone, example = result_example),
+        (status = 201, description = "Payment recorded.", body = PaymentRecorded, example = result_example),
         CreatePaymentErrors,
     ),
     security(("apiKey" = ["payments:write"])),
@@ -97,7 +97,7 @@ pub async fn get_payment(reader: Reader) -> Result<HttpResponse, ApiError> {
 }
 
 command_schemas! {
-    CreatePayment => PaymentsCreateDone("paymentId");
+    CreatePayment => PaymentRecorded("paymentId");
 }
 
 error_responses! {

@@ -71,7 +71,7 @@ use crate::store::refund::{self, Refund, RefundRow};
         ),
     ),
     responses(
-        (status = 201, description = "Refund recorded.", body = RefundsCreateDone, example = result_example),
+        (status = 201, description = "Refund recorded.", body = RefundRecorded, example = result_example),
         CreateRefundErrors,
     ),
     security(("apiKey" = ["payments:write"])),
@@ -133,7 +133,7 @@ fn find(
 }
 
 command_schemas! {
-    CreateRefund => RefundsCreateDone("refundId");
+    CreateRefund => RefundRecorded("refundId");
 }
 
 error_responses! {

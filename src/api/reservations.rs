@@ -54,7 +54,7 @@ use crate::store::stock::reservation::{self, ReservationState};
         ),
     ),
     responses(
-        (status = 201, description = "All lines reserved.", body = ReservationsCreateDone, example = reserved_example),
+        (status = 201, description = "All lines reserved.", body = ReservationCreated, example = reserved_example),
         CreateReservationErrors,
     ),
     security(("apiKey" = ["stock:write"])),
@@ -79,7 +79,7 @@ pub async fn create_reservation(
     params(("reservationId" = String, Path, description = "The reservation id."), IdempotencyHeaders),
     request_body(content = ReleaseReservation, example = json!({})),
     responses(
-        (status = 200, description = "Stock released.", body = ReservationsReleaseDone, example = released_example),
+        (status = 200, description = "Stock released.", body = ReservationReleased, example = released_example),
         ReleaseReservationErrors,
     ),
     security(("apiKey" = ["stock:write"])),
@@ -130,8 +130,8 @@ pub async fn get_reservation(reader: Reader) -> Result<HttpResponse, ApiError> {
 }
 
 command_schemas! {
-    CreateReservation => ReservationsCreateDone("reservationId");
-    ReleaseReservation => ReservationsReleaseDone("reservationId");
+    CreateReservation => ReservationCreated("reservationId");
+    ReleaseReservation => ReservationReleased("reservationId");
 }
 
 error_responses! {

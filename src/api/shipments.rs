@@ -65,7 +65,7 @@ use crate::store::shipment::{self, Shipment, ShipmentRow};
         ),
     ),
     responses(
-        (status = 201, description = "Shipment recorded.", body = ShipmentsCreateDone, example = result_example),
+        (status = 201, description = "Shipment recorded.", body = ShipmentRecorded, example = result_example),
         CreateShipmentErrors,
     ),
     security(("apiKey" = ["shipments:write"])),
@@ -97,7 +97,7 @@ pub async fn create_shipment(
         }),
     ),
     responses(
-        (status = 200, description = "Tracking data stored.", body = ShipmentsPutDone, example = result_example),
+        (status = 200, description = "Tracking data stored.", body = TrackingUpdated, example = result_example),
         PutShipmentErrors,
     ),
     security(("apiKey" = ["shipments:write"])),
@@ -130,8 +130,8 @@ pub async fn get_shipment(reader: Reader) -> Result<HttpResponse, ApiError> {
 }
 
 command_schemas! {
-    CreateShipment => ShipmentsCreateDone("shipmentId");
-    PutShipment => ShipmentsPutDone("shipmentId");
+    CreateShipment => ShipmentRecorded("shipmentId");
+    PutShipment => TrackingUpdated("shipmentId");
 }
 
 error_responses! {

@@ -42,8 +42,8 @@ use crate::store::stock::{self, Level};
         ),
     ),
     responses(
-        (status = 201, description = "SKU created.", body = StockPutDone, example = result_example),
-        (status = 200, description = "On-hand quantity replaced.", body = StockPutDone, example = result_example),
+        (status = 201, description = "SKU created.", body = StockUpdated, example = result_example),
+        (status = 200, description = "On-hand quantity replaced.", body = StockUpdated, example = result_example),
         PutStockErrors,
     ),
     security(("apiKey" = ["stock:write"])),
@@ -122,7 +122,7 @@ query_parameters! {
 }
 
 command_schemas! {
-    PutStock => StockPutDone("sku");
+    PutStock => StockUpdated("sku");
 }
 
 error_responses! {

@@ -6,7 +6,7 @@ use model::ledger::{Event, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
-use crate::body::{Body, Nothing};
+use crate::body::{Body, Empty};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -28,12 +28,12 @@ impl Command for CancelledAtErp {
         method: Method::Post,
         route: "/v1/orders/{orderId}/cancelled",
         scope: "orders:write",
-        body: Nothing::SCHEMA,
+        body: Empty::SCHEMA,
         body_may_be_empty: true,
     };
 
     fn parse(intent: &Intent) -> Result<CancelledAtErp, Problem> {
-        let Nothing {} = intent.parse()?;
+        let Empty {} = intent.parse()?;
         Ok(CancelledAtErp { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
     }
 

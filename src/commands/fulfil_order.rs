@@ -8,7 +8,7 @@ use model::ledger::Event;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
-use crate::body::{Body, Nothing};
+use crate::body::{Body, Empty};
 use crate::connectors::ShopMessage;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -29,12 +29,12 @@ impl Command for FulfilOrder {
         method: Method::Post,
         route: "/v1/orders/{orderId}/fulfil",
         scope: "orders:write",
-        body: Nothing::SCHEMA,
+        body: Empty::SCHEMA,
         body_may_be_empty: true,
     };
 
     fn parse(intent: &Intent) -> Result<FulfilOrder, Problem> {
-        let Nothing {} = intent.parse()?;
+        let Empty {} = intent.parse()?;
         Ok(FulfilOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
     }
 

@@ -2,7 +2,7 @@
 
 use super::create_reservation::reservation_path;
 use super::{Command, Method, Spec};
-use crate::body::{Body, Nothing};
+use crate::body::{Body, Empty};
 use crate::db;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -22,12 +22,12 @@ impl Command for ReleaseReservation {
         method: Method::Post,
         route: "/v1/reservations/{reservationId}/release",
         scope: "stock:write",
-        body: Nothing::SCHEMA,
+        body: Empty::SCHEMA,
         body_may_be_empty: true,
     };
 
     fn parse(intent: &Intent) -> Result<ReleaseReservation, Problem> {
-        intent.parse::<Nothing>()?;
+        intent.parse::<Empty>()?;
         Ok(ReleaseReservation { reservation_id: intent.parameter("reservationId").to_owned() })
     }
 

@@ -8,7 +8,7 @@ use model::order::id::ORDER_ID;
 
 use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
-use crate::body::{Body, Nothing};
+use crate::body::{Body, Empty};
 use crate::connectors::MessageType;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -31,12 +31,12 @@ impl Command for ReopenOrder {
         method: Method::Post,
         route: "/v1/orders/{orderId}/reopen",
         scope: "orders:write",
-        body: Nothing::SCHEMA,
+        body: Empty::SCHEMA,
         body_may_be_empty: true,
     };
 
     fn parse(intent: &Intent) -> Result<ReopenOrder, Problem> {
-        let Nothing {} = intent.parse()?;
+        let Empty {} = intent.parse()?;
         Ok(ReopenOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
     }
 

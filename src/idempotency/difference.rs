@@ -57,14 +57,13 @@ pub fn differences(intent: &Intent, stored: &str, fingerprint: &str) -> Vec<Viol
     let mut names: Vec<&str> = first.keys().map(String::as_str).chain(current.keys().copied()).collect();
     names.sort_unstable();
     names.dedup();
-    names
-        .into_iter()
-        .filter(|name| first.get(*name) != current.get(name))
-        .map(|name| {
-            let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
-            Violation::new(pointer, "Differs", "This field differs from the first request with this key.")
-        })
-        .collect()
+    names.into_iter().filter(|name| first.get(*name) != current.get(name)).map(differs).collect()
+}
+
+/// The entry in a conflict's `details` for the top-level field `name`.
+pub(crate) fn differs(name: &str) -> Violation {
+    let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
+    Violation::new(pointer, "Differs", "This field differs from the first request with this key.")
 }
 
 #[cfg(test)]

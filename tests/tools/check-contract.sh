@@ -30,22 +30,24 @@ cat >"$tools/client.ts" <<'CLIENT'
 import type { components, operations } from "./contract";
 
 type Order = components["schemas"]["OrderInput"];
-type Done = operations["ordersCreate"]["responses"]["201"]["content"]["application/json"];
+type Accepted = operations["ordersCreate"]["responses"]["201"]["content"]["application/json"];
 type Problem = components["schemas"]["Problem"];
 
 const smallest: Order = { customerId: "cus_123", currency: "EUR", items: [{ sku: "ABC", qty: 2 }] };
 
-export async function send(base: string, apiKey: string, intent: string): Promise<Done> {
+export async function send(base: string, apiKey: string, intent: string): Promise<Accepted> {
   const response = await fetch(base + "/v1/orders", {
     method: "POST",
     headers: { Authorization: `Bearer ${apiKey}`, "Idempotency-Key": intent, "Content-Type": "application/json" },
     body: JSON.stringify(smallest),
   });
-  if (response.status === 201) return (await response.json()) as Done;
+  if (response.status === 201) return (await response.json()) as Accepted;
   const problem = (await response.json()) as Problem;
   if (problem.retry.advised && problem.retry.sameKey) return send(base, apiKey, intent);
   throw new Error(`${problem.error}: ${problem.message}`);
 }
+
+export const laterCode: Problem["error"] = "AddedInALaterRelease";
 
 // @ts-expect-error: an order needs lines.
 export const empty: Order = { customerId: "cus_123", currency: "EUR" };

@@ -108,7 +108,7 @@ pub enum Kind {
 
 crate::body! {
     /// The body of a command whose path says everything.
-    pub struct Nothing {}
+    pub struct Empty {}
 }
 
 impl Kind {

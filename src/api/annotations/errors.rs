@@ -10,9 +10,10 @@ use utoipa::openapi::{Components, ContentBuilder, Ref, RefOr, Response, Response
 
 use super::examples::{KEY, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TRACE_ID};
 use super::headers::ResponseHeader;
-use super::schemas::{Schemas, integer, links, object, one_of, operation_id, text};
+use super::schemas::{Schemas, integer, links, object, one_of, open_enum, operation_id, text};
 use crate::api::http::error::PROBLEM_JSON;
 use crate::body::{Violation, code};
+use crate::idempotency::difference;
 use crate::problem::{CATALOGUE, Code, Links, Problem, Storage};
 
 /// Declares `IntoResponses` types for `#[utoipa::path]`. Each names an [`Access`], which brings the
@@ -190,7 +191,9 @@ fn sample(code: Code) -> Problem {
             Violation::new("/items/0/qty", code::TOO_SMALL, "This must be greater than 0."),
         ]),
         Code::Forbidden => Problem::new(code, "The API key lacks the scope 'orders:write'."),
-        Code::IdempotencyKeyConflict => Problem { links: result_links("self"), ..generic },
+        Code::IdempotencyKeyConflict => {
+            Problem { details: vec![difference::differs("items")], links: result_links("self"), ..generic }
+        }
         Code::IdempotencyKeyInProgress => {
             Problem { links: Links::default().with("operation", OPERATION_PATH), ..generic }
         }
@@ -203,8 +206,8 @@ fn sample(code: Code) -> Problem {
 }
 
 fn problem_schema(detail: Ref) -> ObjectBuilder {
-    let codes = CATALOGUE.iter().map(|entry| entry.name);
-    let error = "The error code. Its meaning and status never change; later releases may add codes.";
+    let codes: Vec<_> = CATALOGUE.iter().map(|entry| entry.name).collect();
+    let error = "The error code. Its meaning and status never change.";
     let trace_id = "The W3C trace id of the request that first got this error. It also appears in the server log.";
     let details = ArrayBuilder::new().items(detail).description(Some(
         "All validation errors of the body or the query, or the fields that differ in a key conflict.",
@@ -214,7 +217,7 @@ fn problem_schema(detail: Ref) -> ObjectBuilder {
         ("title", text("A summary that is the same for every occurrence of the code.").into()),
         ("status", integer("The HTTP status code.").minimum(Some(400)).maximum(Some(599)).into()),
         ("detail", text("What went wrong with this request.").into()),
-        ("error", text(error).enum_values(Some(codes)).into()),
+        ("error", open_enum(&codes, error).into()),
         ("message", text("What to do next.").into()),
     ];
     object("An error (RFC 9457). Branch on `error`; `detail` and `message` are for display.", required)

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, to_value};
 use utoipa::PartialSchema;
+use utoipa::openapi::extensions::ExtensionsBuilder;
 use utoipa::openapi::schema::{
     AdditionalProperties, ArrayBuilder, ObjectBuilder, OneOfBuilder, SchemaFormat, SchemaType, Type,
 };
@@ -197,6 +198,7 @@ fn scalar(kind: &Kind, shape: Shape) -> ObjectBuilder {
     let is_input = shape.form == Form::Input;
     match kind {
         Kind::Text { min, max } => text.min_length(Some(*min).filter(|min| *min > 0)).max_length(Some(*max)),
+        Kind::Token(tokens) if !is_input => open_enum(tokens, shape.doc.unwrap_or_default()),
         Kind::Token(tokens) => {
             let null = shape.nullable.then_some(Value::Null);
             text.enum_values(Some(tokens.iter().map(|token| Value::from(*token)).chain(null)))
@@ -277,15 +279,20 @@ pub fn text(doc: &str) -> ObjectBuilder {
     ObjectBuilder::new().schema_type(Type::String).description(Some(doc))
 }
 
-/// A string enumeration.
+/// A string enumeration that never grows. Generated clients reject any other value.
 pub fn one_of(values: &[&str], doc: &str) -> ObjectBuilder {
     text(doc).enum_values(Some(values.iter().copied()))
 }
 
-/// A string enumeration that also allows `null`.
-pub fn one_of_or_null(values: &[&str], doc: &str) -> ObjectBuilder {
-    let values = values.iter().map(|value| Value::from(*value)).chain([Value::Null]);
-    nullable_text(doc).enum_values(Some(values))
+/// A string enumeration to which later releases may add values. Generated clients see a string.
+pub fn open_enum(values: &[&str], doc: &str) -> ObjectBuilder {
+    let doc = format!("{doc} Later releases may add values to these: `{}`.", values.join("`, `"));
+    text(&doc).extensions(Some(ExtensionsBuilder::new().add("x-extensible-enum", values).build()))
+}
+
+/// An [`open_enum`] that also allows `null`.
+pub fn open_enum_or_null(values: &[&str], doc: &str) -> ObjectBuilder {
+    open_enum(values, doc).schema_type(SchemaType::from_iter([Type::String, Type::Null]))
 }
 
 /// A string or `null`.

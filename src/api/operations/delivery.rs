@@ -7,7 +7,7 @@ use diesel::prelude::*;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::annotations::schemas::{SchemaFn, one_of, one_of_or_null};
+use crate::api::annotations::schemas::{SchemaFn, open_enum, open_enum_or_null};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
@@ -116,9 +116,9 @@ struct AttemptView {
     detail: Option<String>,
 }
 
-const STATE: SchemaFn = || one_of(Progress::TEXTS, "The delivery state.");
+const STATE: SchemaFn = || open_enum(Progress::TEXTS, "The delivery state.");
 pub const OUTCOME: SchemaFn =
-    || one_of_or_null(Outcome::TEXTS, "The outcome, or `null` while the attempt is in progress.");
+    || open_enum_or_null(Outcome::TEXTS, "The outcome, or `null` while the attempt is in progress.");
 
 #[derive(Queryable, Selectable)]
 #[diesel(table_name = outbox)]

@@ -59,12 +59,17 @@ pub fn operation_of<'a>(document: &'a Value, command: &Spec) -> &'a Value {
     &document["paths"][command.route][command.method.as_str().to_lowercase()]
 }
 
-/// The spec with all object schemas closed, so that an undocumented field is an error.
+/// The spec with all objects and enumerations closed, so that anything undocumented is an error.
 pub fn closed(document: &Value) -> Value {
     fn close(value: &mut Value) {
         match value {
             Value::Object(fields) => {
                 fields.values_mut().for_each(close);
+                if let Some(Value::Array(mut values)) = fields.remove("x-extensible-enum") {
+                    // The schema's type decides whether `null` is allowed.
+                    values.push(Value::Null);
+                    fields.insert("enum".to_owned(), values.into());
+                }
                 if fields.contains_key("properties") && !fields.contains_key("additionalProperties") {
                     fields.insert("additionalProperties".to_owned(), Value::Bool(false));
                 }

@@ -52,6 +52,7 @@ fn every_command_documents_its_key_ttl_and_conflicts() {
             assert!(description.contains(expected), "{}: the description lacks {expected}", spec.name);
         }
         let conflicts = examples_of(&document, &operation["responses"]["409"]["content"]["application/problem+json"]);
+        assert_eq!(conflicts[0]["details"][0]["code"], "Differs", "{}", spec.name);
         assert_eq!(conflicts[0]["error"], "IdempotencyKeyConflict", "{}", spec.name);
 
         let body = &operation["requestBody"];
@@ -76,10 +77,11 @@ fn is_public(path: &str) -> bool {
 }
 
 #[test]
-fn the_error_enum_equals_the_catalogue() {
-    let listed = &made()["components"]["schemas"]["Problem"]["properties"]["error"]["enum"];
+fn the_error_codes_are_an_open_list_of_the_catalogue() {
+    let error = &made()["components"]["schemas"]["Problem"]["properties"]["error"];
     let names: Vec<&str> = CATALOGUE.iter().map(|entry| entry.name).collect();
-    assert_eq!(*listed, json!(names));
+    assert_eq!(error["x-extensible-enum"], json!(names));
+    assert_eq!(error.get("enum"), None, "a generated client would reject a new code");
 }
 
 #[test]

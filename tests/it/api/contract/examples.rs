@@ -53,7 +53,7 @@ fn every_example_is_valid() {
 #[test]
 fn an_invalid_example_is_detected() {
     let document = closed(&made());
-    let schema = json!({ "$ref": "#/components/schemas/OrdersCreateDone" });
+    let schema = json!({ "$ref": "#/components/schemas/OrderAccepted" });
     let good = json!({
         "status": "accepted", "orderId": "ord_1", "operationId": "op_0123456789abcdef0123456789abcdef",
         "links": { "self": "/v1/orders/ord_1", "operation": "/v1/operations/op_0123456789abcdef0123456789abcdef" },
