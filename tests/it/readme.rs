@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use regex::Regex;
+use serde_json::Value;
 
 use support::database::{Database, Dialect};
 use support::process::Process;
@@ -69,6 +70,25 @@ fn short_commands(text: &str) -> Vec<&str> {
     command.find_iter(text).map(|found| found.as_str()).collect()
 }
 
+/// The lines of a response's head, if it has one, and its body.
+fn split_response(response: &str) -> (Vec<&str>, Value) {
+    let (head, body) = response.split_once("\n\n").unwrap_or(("", response));
+    (head.lines().collect(), serde_json::from_str(body).expect("the body is JSON"))
+}
+
+/// Whether `shown` equals `real`, apart from omitted fields.
+fn is_excerpt(shown: &Value, real: &Value) -> bool {
+    match (shown, real) {
+        (Value::Object(shown), Value::Object(real)) => {
+            shown.iter().all(|(name, shown)| real.get(name).is_some_and(|real| is_excerpt(shown, real)))
+        }
+        (Value::Array(shown), Value::Array(real)) => {
+            shown.len() == real.len() && shown.iter().zip(real).all(|(shown, real)| is_excerpt(shown, real))
+        }
+        _ => shown == real,
+    }
+}
+
 #[test]
 fn readme_commands_return_the_documented_responses() {
     let database = Database::empty(Dialect::Sqlite);
@@ -81,13 +101,11 @@ fn readme_commands_return_the_documented_responses() {
     assert_eq!(examples.len(), 4, "an order, its replay, a conflict and an operation");
     for example in examples {
         let response = actual.normalise(&run(&example.command, &service, key));
-        for line in expected.normalise(&example.response).lines() {
-            assert!(
-                response.lines().any(|real| real == line),
-                "{}\nlacks\n{line}\nand is\n{response}",
-                example.command
-            );
-        }
+        let shown = expected.normalise(&example.response);
+        let (shown_head, shown_body) = split_response(&shown);
+        let (head, body) = split_response(&response);
+        let matches = shown_head.iter().all(|line| head.contains(line)) && is_excerpt(&shown_body, &body);
+        assert!(matches, "{}\nshows\n{shown}\nbut returns\n{response}", example.command);
     }
     let order_id = database.rows("SELECT order_id FROM orders")[0]["order_id"].as_str().expect("a text").to_owned();
     let prefixes = [
