@@ -13,7 +13,15 @@ window.onload = () => {
     .swagger-ui .info table td:first-of-type { padding-right: 16px; }
     .swagger-ui .info summary { margin: 14px 0; cursor: pointer; font-size: 14px; color: #4990e2; }
     .swagger-ui .scheme-container { padding: 12px 0; }
-    .swagger-ui .responses-table:not(.live-responses-table) :is(${generic}) .response-col_description > :not(:first-child) { display: none; }`;
+    .swagger-ui .responses-table:not(.live-responses-table) :is(${generic}) .response-col_description > :not(:first-child) { display: none; }
+
+    /* After "Execute", the response comes first and replaces the documented ones until "Clear". */
+    .swagger-ui .responses-inner:has(.live-responses-table) :is(h4, .request-url, .responses-table:not(.live-responses-table)) { display: none; }
+    .swagger-ui div:has(> .live-responses-table) { display: flex; flex-direction: column-reverse; gap: 16px; }
+    .swagger-ui .live-responses-table thead { display: none; }`;
+
+  let executeButton;
+  document.addEventListener("click", ({ target }) => (executeButton = target.closest(".btn.execute")), { capture: true });
 
   // Within a path, the command comes before the read.
   const sortKey = (operation) => `${operation.get("path")} ${operation.get("method") === "get" ? 1 : 0}`;
@@ -26,6 +34,12 @@ window.onload = () => {
     persistAuthorization: true,
     displayRequestDuration: true,
     operationsSorter: (a, b) => (sortKey(a) < sortKey(b) ? -1 : 1),
+    // Scrolls "Execute" to the top, so that the response appears right below it. Doing this on the
+    // click would hide the form's validation errors.
+    requestInterceptor: (request) => {
+      executeButton?.scrollIntoView();
+      return request;
+    },
     responseInterceptor: (response) => {
       if (response.url.endsWith("/openapi.json")) {
         const { example } = JSON.parse(response.text).components.parameters["Idempotency-Key"];
