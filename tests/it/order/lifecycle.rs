@@ -69,7 +69,9 @@ const FROM_THE_SHOP: &[Row<ShopCase>] = &[
     (|c| c.ours == Ours::Missing && c.is_purchased(), "create"),
     (|c| c.ours == Ours::Missing && c.shop == Shop::Custom, "!unknown_status"),
     (|c| c.ours == Ours::Missing && c.shop == Shop::Deleted, "!deleted_before_import"),
-    (|c| c.ours == Ours::Missing && matches!(c.shop, Shop::Pending | Shop::Failed | Shop::Cancelled | Shop::Refunded), ""),
+    (|c| c.ours == Ours::Missing && matches!(c.shop, Shop::Pending | Shop::Failed | Shop::Refunded), ""),
+    (|c| c.ours == Ours::Missing && c.shop == Shop::Cancelled && (!c.paid || c.refunds == Refunds::Full), ""),
+    (|c| c.ours == Ours::Missing && c.shop == Shop::Cancelled && c.paid && c.refunds != Refunds::Full, "!paid_not_refunded"),
 
     (|c| c.goes_on() && matches!(c.shop, Shop::Pending | Shop::Processing | Shop::Custom), ""),
     (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Accepted | Ours::Rejected), "change"),

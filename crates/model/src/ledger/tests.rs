@@ -1,3 +1,5 @@
+//! Sequences of events, and the money and goods that they leave.
+
 use super::*;
 use crate::body::Body;
 use crate::json;

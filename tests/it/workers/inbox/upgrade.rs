@@ -136,17 +136,12 @@ async fn webhooks_that_are_sent_again_have_no_second_effect() {
             resend(&service, webhook).await;
             inbox.process_once().await.expect("the database works");
         }
-        // Version 0.1 could not store three edits, and so not the payment that followed one.
-        let first_effects = ["108 confirmed", "108 payment", "108 payment.received", "110 confirmed", "30 confirmed"];
-        assert_eq!(effects_since(&database, &before), first_effects, "{dialect:?}");
+        // Version 0.1 could not store the edit of order 30. The ERP gets no message about it.
+        assert_eq!(effects_since(&database, &before), ["30 confirmed"], "{dialect:?}");
         // The API of one shop is down, so its stale webhooks are reported.
         database.execute("DELETE FROM issues WHERE code = 'stale_snapshot' AND channel = 'woocommerce/cz'");
-        let open = OPEN.into_iter().filter_map(|(order, code)| match code {
-            "order_changed" => Some((order, "change_rejected")),
-            "payment_mismatch" => None,
-            _ => Some((order, code)),
-        });
-        assert_open_issues(&database, &open.collect::<Vec<_>>());
+        let open = OPEN.map(|(order, code)| (order, if order == "30" { "change_rejected" } else { code }));
+        assert_open_issues(&database, &open);
     }
 }
 
