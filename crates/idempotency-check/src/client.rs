@@ -80,7 +80,6 @@ fn validate_urls(options: &Options) -> Result<(), Error> {
         [one, other] if one == other => "the two --other-url must differ",
         [other] if *other == options.url => "--other-url must differ from the URL",
         [] | [_] if options.other_body.is_some() => "--other-body needs --other-url twice",
-        _ if options.second_instance.as_ref() == Some(&options.url) => "--second-instance must differ from the URL",
         _ => return Ok(()),
     };
     Err(Error::Options(mistake.to_owned()))
@@ -135,6 +134,11 @@ impl<'a> Client<'a> {
 
     pub fn has_credential(&self) -> bool {
         self.headers.iter().any(|header| header.is(&self.options.auth_header))
+    }
+
+    /// Whether `--second-instance` is the URL under test, perhaps by another hostname.
+    pub fn instances_coincide(&self) -> bool {
+        self.second_instance.as_ref().is_some_and(|second| second.coincides_with(&self.endpoint))
     }
 
     pub fn payloads_differ(&self) -> bool {

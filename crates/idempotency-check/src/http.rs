@@ -21,7 +21,8 @@ const EXCERPT_CHARS: usize = 300;
 /// A resolved URL that the checker is allowed to write to.
 pub struct Endpoint {
     pub url: Url,
-    addresses: Vec<SocketAddr>,
+    /// A failed lookup is reported on connecting, so it costs only the rules that use this URL.
+    addresses: io::Result<Vec<SocketAddr>>,
     tls: Option<Arc<ClientConfig>>,
     timeout: Duration,
 }
@@ -37,8 +38,8 @@ impl Endpoint {
             "https" => Some(tls_config(options).map_err(|cause| Error::Options(format!("TLS: {cause}")))?),
             _ => return Err(Error::Options(format!("{url} must begin with http:// or https://"))),
         };
-        let addresses = url.socket_addrs(|| None).map_err(|cause| unreachable(url, &cause))?;
-        if !options.allow_remote && !addresses.iter().all(|address| address.ip().is_loopback()) {
+        let addresses = url.socket_addrs(|| None);
+        if !options.allow_remote && !addresses.iter().flatten().all(|address| address.ip().is_loopback()) {
             return Err(Error::Remote(url[Position::BeforeHost..Position::AfterHost].to_owned()));
         }
         Ok(Self { url: url.clone(), addresses, tls, timeout: options.timeout })
@@ -49,10 +50,17 @@ impl Endpoint {
         &self.url[Position::BeforePath..Position::AfterQuery]
     }
 
+    /// Whether both have the same path and an address in common.
+    pub fn coincides_with(&self, other: &Self) -> bool {
+        let (Ok(ours), Ok(theirs)) = (&self.addresses, &other.addresses) else { return false };
+        self.url.path() == other.url.path() && ours.iter().any(|address| theirs.contains(address))
+    }
+
     /// Connects to the first address that accepts.
     pub fn connect(&self) -> io::Result<Connection> {
+        let addresses = self.addresses.as_ref().map_err(|cause| io::Error::other(cause.to_string()))?;
         let mut socket = Err(io::ErrorKind::AddrNotAvailable.into());
-        for address in &self.addresses {
+        for address in addresses {
             socket = socket.or_else(|_| TcpStream::connect_timeout(address, self.timeout));
         }
         let socket = socket?;

@@ -30,8 +30,8 @@ pub struct Options {
     #[arg(long, value_name = "HEADER")]
     pub other_auth: Option<String>,
 
-    /// Another endpoint that accepts the same body. If there is none, pass this twice, for two
-    /// endpoints that both accept --other-body
+    /// Another endpoint that accepts the same body. If there is none, or it rejects a used key,
+    /// pass this twice, for one route with two ids
     #[arg(long = "other-url", value_name = "URL")]
     pub other_urls: Vec<Url>,
 

@@ -55,16 +55,18 @@ pub const RULES: &[Rule] = &[
         id: "burst",
         group: Group::Safety,
         title: "Concurrent requests with one key make one effect",
-        harm: "A double click or an early retry creates a duplicate.",
-        likely_cause: Some("The key is checked with SELECT and inserted later, without a unique constraint."),
+        harm: "A double click or an early retry creates a duplicate, or gets a wrong answer.",
+        likely_cause: Some(
+            "The key is checked with SELECT and inserted later, or a key in progress counts as complete.",
+        ),
         test: retries::burst,
     },
     Rule {
         id: TWO_INSTANCES,
         group: Group::Safety,
         title: "Concurrent requests to two instances make one effect",
-        harm: "Duplicates begin with the second replica, or during a rolling deployment.",
-        likely_cause: Some("The keys or their lock are in the memory of one process."),
+        harm: "Duplicates or failed retries begin with the second replica, or during a rolling deployment.",
+        likely_cause: Some("Each process has its own keys, lock or fingerprints."),
         test: retries::two_instances,
     },
     Rule {

@@ -71,28 +71,42 @@ pub fn replay(session: &mut Session<'_>) -> RuleResult {
 }
 
 pub fn replay_result(session: &mut Session<'_>) -> RuleResult {
+    retry_at(session, Target::Main)
+}
+
+/// Completes requests at the URL under test, and fails unless `target` gives their retries the same results.
+fn retry_at(session: &mut Session<'_>, target: Target) -> RuleResult {
     // Two requests, so that replaying the latest or the oldest result is wrong for one of them.
     let requests = [session.client.new_request(), session.client.new_request()];
     let originals = [session.create(&requests[0])?, session.create(&requests[1])?];
     let deadline = Instant::now() + session.options.lock_timeout;
-    let mut detail = "each of 2 retries got its own result".to_owned();
+    let mut already_done = None;
     for (request, original) in requests.iter().zip(&originals) {
-        let retry = session.retry(request, deadline)?;
+        let retry = session.retry(&Request { target, ..request.clone() }, deadline)?;
         let status = retry.status;
         if session.is_already_done(&retry) {
-            detail = format!("got {status}, as --already-done allows");
+            already_done = Some(status);
         } else if !retry.is_success() {
-            let hint = if status < 500 { "; if that means 'already done', pass --already-done" } else { "" };
+            // A 400 or 422 usually says that the retry was taken for a different payload.
+            let may_mean_done = !matches!(status, 400 | 422 | 429 | 500..);
+            let hint = if may_mean_done { "; if that means 'already done', pass --already-done" } else { "" };
             return failed(format!("got {}, then {status}{hint}", original.status));
         } else if !session.same_result(original, &retry) {
-            let hint = if session.options.id.is_none() { "; if only a timestamp differs, pass --id" } else { "" };
-            return failed(format!("got {status} with another result{hint}"));
+            return failed(format!("got {status} with another result{}", id_hint(session)));
         }
     }
     if session.options.id.is_some() && session.same_result(&originals[0], &originals[1]) {
         return not_tested("--id names a field that is the same for two effects");
     }
-    Ok(detail)
+    let Some(status) = already_done else { return Ok("each of 2 retries got its own result".to_owned()) };
+    if reuse_key(session)?.status == status {
+        return not_tested(format!("got {status}, but so does a different payload"));
+    }
+    Ok(format!("got {status}, as --already-done allows"))
+}
+
+fn id_hint(session: &Session<'_>) -> &'static str {
+    if session.options.id.is_none() { "; if only a timestamp differs, pass --id" } else { "" }
 }
 
 pub fn burst(session: &mut Session<'_>) -> RuleResult {
@@ -103,13 +117,18 @@ pub fn two_instances(session: &mut Session<'_>) -> RuleResult {
     if session.options.second_instance.is_none() {
         return not_tested("needs --second-instance");
     }
+    if session.client.instances_coincide() {
+        return Err(Error::Options("--second-instance has the same address and path as the URL".to_owned()).into());
+    }
     session.probe("--second-instance", &session.client.new_request_to(Target::SecondInstance))?;
     if session.effects()? != 1 {
         let cause = "--count does not see the effects of --second-instance. Do both use one database?";
         return Err(Error::Options(cause.to_owned()).into());
     }
     session.reset_effects()?;
-    race(session, &[Target::Main, Target::SecondInstance], TWO_INSTANCE_ROUNDS)
+    let detail = race(session, &[Target::Main, Target::SecondInstance], TWO_INSTANCE_ROUNDS)?;
+    retry_at(session, Target::SecondInstance)?;
+    Ok(detail)
 }
 
 /// Sends bursts of equal requests, spread evenly over `targets`.
@@ -124,12 +143,27 @@ fn race(session: &mut Session<'_>, targets: &[Target], rounds: usize) -> RuleRes
             session.retry_until_done(&[request], round)?;
         }
         session.expect_effects(round)?;
+        expect_one_result(session, &responses)?;
         was_contested |= is_contested(session, &responses);
     }
     if !was_contested {
         return not_tested(UNCONTESTED);
     }
     Ok(format!("{rounds} bursts of {concurrency}, 1 effect each"))
+}
+
+/// Fails if a response to a burst of equal requests is final, but not their common result.
+fn expect_one_result(session: &Session<'_>, responses: &[Response]) -> Result<(), Interrupt> {
+    if let Some(rejection) = responses.iter().find(|response| !session.is_done(response) && !response.is_temporary()) {
+        return failed(format!("a concurrent retry got {}, which tells a client to give up", rejection.status));
+    }
+    let mut results = responses.iter().filter(|response| session.has_result(response));
+    if let Some(first) = results.next()
+        && results.any(|other| !session.same_result(first, other))
+    {
+        return failed(format!("concurrent retries got different results{}", id_hint(session)));
+    }
+    Ok(())
 }
 
 /// Whether the API handled more than half of a burst, and therefore some of it on each instance.

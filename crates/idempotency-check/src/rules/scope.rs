@@ -76,7 +76,8 @@ pub fn path_scope(session: &mut Session<'_>) -> RuleResult {
         return not_tested("a replay cannot be recognised; needs a response with an id, and --id");
     }
     let request = session.client.new_request_to(one);
-    let first = session.create(&request)?;
+    let is_pair = matches!(one, Target::Other(_));
+    let first = if is_pair { session.probe("--other-url", &request)? } else { session.create(&request)? };
     let request = Request { target, ..request };
     let other = session.send("other URL, same key", &request)?;
     let looks_replayed = other.is_success() && session.same_result(&first, &other);
@@ -101,6 +102,11 @@ pub fn path_scope(session: &mut Session<'_>) -> RuleResult {
     }
     if session.is_already_done(&other) || !other.is_client_error() {
         return not_tested(format!("got {}, which is not clearly a rejection", other.status));
+    }
+    // Two routes may read one body differently, so that even fingerprints without the path differ.
+    if !is_pair {
+        let advice = "pass --other-url twice, for one route with two ids";
+        return not_tested(format!("got {}, which the payload alone may cause; {advice}", other.status));
     }
     Ok(format!("got {}, and {} with a new key", other.status, control.status))
 }

@@ -108,7 +108,7 @@ fn a_credential_in_the_query_is_not_printed() {
 fn an_error_is_never_a_verdict() {
     let url = url(&Server::start(None, None));
     let not_json = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-    let cases: [(&str, &[&str], &str); 16] = [
+    let cases: [(&str, &[&str], &str); 15] = [
         ("http://127.0.0.1:1/orders", &[], "no response from http://127.0.0.1:1/orders"),
         ("http://192.0.2.1/orders", &[], "--allow-remote"),
         (&url, &[AUTH, "--other-url", "http://192.0.2.1/orders"], "--allow-remote"),
@@ -124,7 +124,6 @@ fn an_error_is_never_a_verdict() {
         (&url, &[AUTH, "--count", "echo 7"], "changed by 0"),
         (&url, &[AUTH, "--count", "echo no table >&2; false"], "no table"),
         (&url, &[AUTH, "--count", "exec sleep 60", "--timeout", "100ms"], "still running"),
-        (&url, &[AUTH, "--second-instance", &url], "must differ"),
     ];
     for (url, arguments, expected) in cases {
         let output = run(url, arguments);
@@ -137,7 +136,13 @@ fn an_error_is_never_a_verdict() {
 fn an_error_in_one_option_costs_only_its_rule() {
     let url = url(&Server::start(None, None));
     let missing = url.replace("orders", "missing");
-    let cases: [(&str, &[&str], &str); 5] = [
+    let alias = url.replace("127.0.0.1", "localhost");
+    // No DNS label is this long, so the lookup fails without the network.
+    let unresolvable = format!("http://{}.invalid/orders", "a".repeat(64));
+    let cases: [(&str, &[&str], &str); 8] = [
+        ("two-instances", &["--second-instance", &alias], "the same address and path"),
+        ("two-instances", &["--second-instance", &unresolvable], "no response from"),
+        ("path-scope", &["--other-url", &missing, "--other-url", &url], "--other-url was rejected with 404"),
         ("path-scope", &["--other-url", &missing], "--other-url was rejected with 404"),
         ("two-instances", &["--second-instance", "http://127.0.0.1:1/orders"], "no response from"),
         ("credential-scope", &["--other-auth", "Authorization: x"], "--other-auth was rejected with 401"),

@@ -12,7 +12,7 @@ pub const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/check/order.j
 const REFUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/check/refund.json");
 
 /// Each defect, the rule that must find it, and whether it does so without `--count`.
-const DEFECTS: [(Defect, &str, bool); 24] = [
+const DEFECTS: [(Defect, &str, bool); 27] = [
     (Defect::UsesPayloadAsKey, "two-keys", false),
     (Defect::IgnoresKey, "replay", true),
     (Defect::RejectsEveryRetry, "replay-result", true),
@@ -21,6 +21,9 @@ const DEFECTS: [(Defect, &str, bool); 24] = [
     (Defect::ReplaysLatestResult, "replay-result", true),
     (Defect::SaysAlreadyDone, "replay-result", true),
     (Defect::ChecksThenActs, "burst", true),
+    (Defect::ReplaysEmptyBodyInProgress, "burst", true),
+    (Defect::RejectsRetryInProgress, "burst", true),
+    (Defect::SaltsFingerprintPerProcess, "two-instances", true),
     (Defect::LocksPerProcess, "two-instances", true),
     (Defect::IgnoresPayload, "different-payload", true),
     (Defect::IgnoresPayloadAfterWaiting, "concurrent-payloads", true),
@@ -127,14 +130,27 @@ fn a_lock_in_one_process_fails_only_with_two_instances() {
 
 #[test]
 fn path_scope_needs_two_urls_that_accept_one_body() {
-    let server = Server::start(Some(Defect::IgnoresPathBehindValidation), None);
-    let report = run(&server, &server.hooks(), &["--only", "path-scope"]).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::NotTested), ["path-scope"], "{report}");
+    for defect in [Defect::IgnoresPathBehindValidation, Defect::IgnoresPathAndOtherBodies] {
+        let server = Server::start(Some(defect), None);
+        let report = run(&server, &server.hooks(), &["--only", "path-scope"]).expect("a verdict");
+        assert_eq!(report.safety_rules(Verdict::NotTested), ["path-scope"], "{report}");
 
-    let payments = format!("http://{}/payments", server.address);
-    let pair = ["--only", "path-scope", "--other-url", &payments, "--other-body", REFUND];
-    let report = run(&server, &server.hooks(), &pair).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::Failed), ["path-scope"], "{report}");
+        let payments = format!("http://{}/payments", server.address);
+        let pair = ["--only", "path-scope", "--other-url", &payments, "--other-body", REFUND];
+        let report = run(&server, &server.hooks(), &pair).expect("a verdict");
+        assert_eq!(report.safety_rules(Verdict::Failed), ["path-scope"], "{report}");
+    }
+}
+
+#[test]
+fn the_answer_to_a_different_payload_is_no_already_done() {
+    let server = Server::start(Some(Defect::RejectsEveryRetry), None);
+    let report = run(&server, &server.hooks(), &["--only", "replay-result"]).expect("a verdict");
+    assert_eq!(report.findings[1].detail, "got 201, then 422");
+
+    let options = ["--only", "replay-result", "--already-done", "422"];
+    let report = run(&server, &server.hooks(), &options).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::NotTested), ["replay-result"], "{report}");
 }
 
 #[test]

@@ -23,8 +23,11 @@ pub enum Defect {
     ReplaysEmptyBody,
     ReplaysLatestResult,
     ChecksThenActs,
+    ReplaysEmptyBodyInProgress,
+    RejectsRetryInProgress,
     /// Sees another instance's key only once that has committed.
     LocksPerProcess,
+    SaltsFingerprintPerProcess,
     IgnoresPayload,
     IgnoresPayloadAfterWaiting,
     StaysLockedAfterDisconnect,
@@ -36,6 +39,8 @@ pub enum Defect {
     IgnoresPath,
     /// Like `IgnoresPath`, but the other endpoints reject an order before they look at its key.
     IgnoresPathBehindValidation,
+    /// Like `IgnoresPath`, but the other endpoints leave the body out of the fingerprint.
+    IgnoresPathAndOtherBodies,
     TruncatesKey,
     StoresServerError,
     KeepsKeysInMemory,
@@ -206,6 +211,10 @@ impl Server {
         }
         if unconventional {
             payload = String::from_utf8_lossy(body).into();
+        } else if self.has(Defect::SaltsFingerprintPerProcess) {
+            payload = json!([payload, socket.local_addr().ok()?.port()]);
+        } else if self.has(Defect::IgnoresPathAndOtherBodies) && request.path != "/orders" {
+            payload = Value::Null;
         }
 
         let mut state = self.state();
@@ -223,7 +232,7 @@ impl Server {
         match state.claims.get(&id) {
             // The first two keys are the control's, whose retry must get through.
             Some(_) if self.has(Defect::LimitsConcurrency) && state.claims.len() > 2 => return reject(429),
-            Some(Claim { response: None, .. }) => return reject(if unconventional { 423 } else { 409 }),
+            Some(Claim { response: None, .. }) => return reject(self.in_progress_status()),
             Some(claim) if claim.payload != payload && !waits && !self.has(Defect::IgnoresPayload) => {
                 return reject(if unconventional { 409 } else { 422 });
             }
@@ -234,6 +243,15 @@ impl Server {
             return reject(409);
         }
         self.execute(state, id, payload, socket).map(|response| (response, false))
+    }
+
+    fn in_progress_status(&self) -> u16 {
+        match self.defect {
+            Some(Defect::ReplaysEmptyBodyInProgress) => 200,
+            Some(Defect::RejectsRetryInProgress) => 422,
+            Some(Defect::Unconventional) => 423,
+            _ => 409,
+        }
     }
 
     fn replay(&self, state: &State, stored: &Response) -> Response {
@@ -252,7 +270,9 @@ impl Server {
         match self.defect {
             Some(Defect::UsesPayloadAsKey) => format!("{client} {path} {:?}", request.body),
             Some(Defect::IgnoresKey) => uuid::Uuid::new_v4().to_string(),
-            Some(Defect::IgnoresPath | Defect::IgnoresPathBehindValidation) => format!("{client} {key}"),
+            Some(Defect::IgnoresPath | Defect::IgnoresPathBehindValidation | Defect::IgnoresPathAndOtherBodies) => {
+                format!("{client} {key}")
+            }
             Some(Defect::TruncatesKey) => format!("{client} {path} {key:.64}"),
             Some(
                 Defect::SharesKeysBetweenClients | Defect::ReplaysBeforeAuthentication | Defect::StoresUnauthorized,
