@@ -5,12 +5,12 @@
 //
 // Each run persists the order from standard input, then sends all pending orders. Give every order a
 // `channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
-// The exit code is 1 if an order was rejected or is still pending.
+// The exit code is 1 if an order was rejected, is a duplicate or is still pending.
 
 const TIMEOUT = 10; // seconds per attempt: above the service's wait limit (5 s)
 define('BUDGET', (float) ($_SERVER['SHOP_BUDGET'] ?? 60)); // seconds per order and run; the next run continues
-const EXISTS = ['DuplicateOrder', 'IdempotencyKeyExpired']; // created under another key, or before the TTL
-const REJECTED = ['InvalidRequest']; // the order itself is wrong: correct it, and send it with a new key
+// The order itself is wrong. An expired key without a link to an order stands for an earlier rejection.
+const REJECTED = ['InvalidRequest', 'MalformedRequest', 'IdempotencyKeyExpired'];
 
 /** Persists the order under a new idempotency key. In a shop, do this in the transaction that stores the purchase. */
 function remember(string $folder, string $order): void
@@ -32,6 +32,7 @@ function attempt(string $url, string $key, string $order): array
     $endpoint = rtrim($url, '/') . '/v1/orders';
     $text = @file_get_contents($endpoint, false, stream_context_create(['http' => $options]));
     if ($text === false) {
+        error_log('no response: ' . (error_get_last()['message'] ?? $endpoint));
         return [0, [], 0];
     }
     $reply = json_decode($text, true) ?? []; // such as a proxy's error page
@@ -47,31 +48,38 @@ function attempt(string $url, string $key, string $order): array
     return [$isCreated || $isClientError ? $status : 0, $reply, (int) reset($pauses)];
 }
 
-/** Retries with the same key and payload until the outcome is known. Returns whether the order exists, and a summary. */
+/** Retries with the same key and payload until the outcome is known. Returns whether it was created, and a summary. */
 function send(string $url, string $intent): array
 {
     $key = basename($intent, '.json');
     $end = microtime(true) + BUDGET;
+    $previousError = '';
     for ($longest = 0.5; ; $longest = min($longest * 2, 30)) {
         [$status, $reply, $wait] = attempt($url, $key, file_get_contents($intent));
-        if ($status) {
+        $error = $reply['error'] ?? '';
+        // A body that was cut off on its way is malformed too, so that error counts only if it repeats.
+        if ($status && ($error !== 'MalformedRequest' || $error === $previousError)) {
             break;
         }
+        $previousError = $error;
         $pause = max($wait, $longest * mt_rand() / mt_getrandmax());
         if (microtime(true) + $pause > $end) {
             return [false, 'pending: outcome unknown, the next run retries'];
         }
         usleep((int) ($pause * 1_000_000));
     }
-    $error = $reply['error'] ?? '';
     $stem = dirname($intent) . "/$key";
-    if ($status < 300 || in_array($error, EXISTS, true)) {
-        file_put_contents("$stem.response", json_encode($reply));
+    file_put_contents("$stem.response", json_encode($reply));
+    $link = $reply['links']['order'] ?? $reply['links']['self'] ?? null;
+    if ($link && ($status < 300 || $error === 'IdempotencyKeyExpired')) {
         unlink($intent);
-        return [true, $reply['links']['order'] ?? $reply['links']['self'] ?? $reply['links']['operation']];
+        return [true, $link];
+    }
+    if ($error === 'DuplicateOrder') {
+        rename($intent, "$stem.duplicate");
+        return [false, "duplicate: $link already exists, and this payload was not applied"];
     }
     if (in_array($error, REJECTED, true)) {
-        file_put_contents("$stem.response", json_encode($reply));
         rename($intent, "$stem.rejected");
         return [false, "rejected: $error: {$reply['message']}"];
     }
@@ -87,9 +95,9 @@ if ($purchase !== '') {
 }
 $exitCode = 0;
 foreach (glob("$folder/*.json") as $intent) {
-    [$exists, $summary] = send($url, $intent);
+    [$isCreated, $summary] = send($url, $intent);
     echo basename($intent, '.json'), " $summary\n";
-    if (!$exists) {
+    if (!$isCreated) {
         $exitCode = 1;
     }
 }

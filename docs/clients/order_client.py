@@ -4,7 +4,7 @@
 
 Each run persists the order from standard input, then sends all pending orders. Give every order a
 `channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
-The exit code is 1 if an order was rejected or is still pending.
+The exit code is 1 if an order was rejected, is a duplicate or is still pending.
 """
 
 import json
@@ -20,8 +20,8 @@ from urllib.request import Request, urlopen
 
 TIMEOUT = 10  # seconds per attempt: above the service's wait limit (5 s)
 BUDGET = float(os.environ.get("SHOP_BUDGET", "60"))  # seconds per order and run; the next run continues
-EXISTS = ("DuplicateOrder", "IdempotencyKeyExpired")  # created under another key, or before the TTL
-REJECTED = ("InvalidRequest",)  # the order itself is wrong: correct it, and send it with a new key
+# The order itself is wrong. An expired key without a link to an order stands for an earlier rejection.
+REJECTED = ("InvalidRequest", "MalformedRequest", "IdempotencyKeyExpired")
 
 
 def remember(folder: Path, order: str) -> None:
@@ -46,7 +46,8 @@ def attempt(url: str, key: str, order: bytes) -> tuple[int, dict, float]:
         with response:
             status, text = response.status, response.read()
             pause = response.headers.get("Retry-After", "")
-    except (OSError, HTTPException):
+    except (OSError, HTTPException) as error:
+        print(f"no response from {request.full_url}: {error}", file=sys.stderr)
         return 0, {}, 0
     try:
         reply = json.loads(text)
@@ -62,25 +63,32 @@ def attempt(url: str, key: str, order: bytes) -> tuple[int, dict, float]:
 
 
 def send(url: str, intent: Path) -> tuple[bool, str]:
-    """Retries with the same key and payload until the outcome is known. Returns whether the order exists, and a summary."""
+    """Retries with the same key and payload until the outcome is known. Returns whether it was created, and a summary."""
     end, longest = time.monotonic() + BUDGET, 0.5
+    previous_error = None
     while True:
         status, reply, wait = attempt(url, intent.stem, intent.read_bytes())
-        if status:
+        error = reply.get("error")
+        # A body that was cut off on its way is malformed too, so that error counts only if it repeats.
+        if status and (error != "MalformedRequest" or error == previous_error):
             break
+        previous_error = error
         pause, longest = max(wait, random.uniform(0, longest)), min(longest * 2, 30)
         if time.monotonic() + pause > end:
             return False, "pending: outcome unknown, the next run retries"
         time.sleep(pause)
-    if status < 300 or reply.get("error") in EXISTS:
-        intent.with_suffix(".response").write_text(json.dumps(reply), encoding="utf-8")
+    intent.with_suffix(".response").write_text(json.dumps(reply), encoding="utf-8")
+    links = reply.get("links", {})
+    link = links.get("order") or links.get("self")
+    if link and (status < 300 or error == "IdempotencyKeyExpired"):
         intent.unlink()
-        links = reply["links"]
-        return True, links.get("order") or links.get("self") or links["operation"]
-    if reply.get("error") in REJECTED:
-        intent.with_suffix(".response").write_text(json.dumps(reply), encoding="utf-8")
+        return True, link
+    if error == "DuplicateOrder":
+        intent.rename(intent.with_suffix(".duplicate"))
+        return False, f"duplicate: {link} already exists, and this payload was not applied"
+    if error in REJECTED:
         intent.rename(intent.with_suffix(".rejected"))
-        return False, f"rejected: {reply['error']}: {reply['message']}"
+        return False, f"rejected: {error}: {reply['message']}"
     # Any other error, such as a wrong URL or API key, is no verdict on the order. Keep it.
     return False, f"pending: {status} from {url}: {reply.get('detail', 'check the URL')}"
 
@@ -92,8 +100,8 @@ if __name__ == "__main__":
         remember(place, purchase)
     exit_code = 0
     for waiting in place.glob("*.json"):
-        exists, summary = send(address, waiting)
+        is_created, summary = send(address, waiting)
         print(waiting.stem, summary, flush=True)
-        if not exists:
+        if not is_created:
             exit_code = 1
     sys.exit(exit_code)

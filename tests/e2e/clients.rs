@@ -43,8 +43,8 @@ impl Client {
         client.stdin.take().expect("it is a pipe").write_all(order.as_bytes()).expect("it reads the order");
         let Output { status, stdout, .. } = client.wait_with_output().expect("it ends");
         let said = String::from_utf8(stdout).expect("it prints text");
-        let all_exist = !said.contains(" pending: ") && !said.contains(" rejected: ");
-        assert_eq!(status.code(), Some(i32::from(!all_exist)), "{said}");
+        let has_failure = [" pending: ", " rejected: ", " duplicate: "].iter().any(|state| said.contains(state));
+        assert_eq!(status.code(), Some(i32::from(has_failure)), "{said}");
         let lines = said.lines().filter_map(|line| line.split_once(' '));
         lines.map(|(key, became)| (key.to_owned(), became.to_owned())).collect()
     }
@@ -113,7 +113,12 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
 
     // A purchase under a second key is the order that there is; what the rules reject is done, and
     // sent no more.
-    assert_eq!([client.send(NAMED, PATIENT).1, client.send(NAMED, PATIENT).1], [link(2), link(2)]);
+    assert_eq!(client.send(NAMED, PATIENT).1, link(2));
+    let (key, summary) = client.send(NAMED, PATIENT);
+    assert!(summary.starts_with(&format!("duplicate: {} ", link(2))), "{summary}");
+    assert!(client.folder.path().join(format!("{key}.duplicate")).exists());
+    let malformed = client.send("{", PATIENT).1;
+    assert!(malformed.starts_with("rejected: MalformedRequest: "), "{malformed}");
     let rejected = client.send(r#"{"customerId":"cus_1"}"#, PATIENT).1;
     assert!(rejected.starts_with("rejected: InvalidRequest: "), "{rejected}");
     assert_eq!((client.run("", PATIENT), orders().len()), (Vec::new(), 3));
@@ -141,6 +146,26 @@ fn keeps_the_order_until_the_url_is_right(start: &'static [&'static str]) {
     assert_eq!(database.count("orders"), 1);
 }
 
+fn deletes_an_expired_order_only_if_it_exists(start: &'static [&'static str]) {
+    let database = Database::empty(Dialect::Sqlite);
+    let service = Process::serve(database.url(), &[]);
+    let folder = tempfile::tempdir().expect("a directory for the intents");
+    let client = Client { start, folder, url: format!("http://{}", service.address()), key: new_key(&database) };
+    for (order, expected, is_kept) in [(ORDER, "/v1/orders/", false), ("{}", "rejected: IdempotencyKeyExpired: ", true)]
+    {
+        let file = client.folder.path().join(client.send(order, PATIENT).0);
+        // As if the response had been lost, and the next run came after the TTL.
+        if is_kept {
+            fs::remove_file(file.with_extension("rejected")).expect("it was kept");
+        }
+        fs::write(file.with_extension("json"), order).expect("it is writable");
+        database.execute("UPDATE operations SET replay_until = created_at");
+        let summary = client.send("", PATIENT).1;
+        assert!(summary.starts_with(expected), "{summary}");
+        assert_eq!(file.with_extension("rejected").exists(), is_kept);
+    }
+}
+
 macro_rules! clients {
     ($($client:ident: $start:expr;)*) => {$(
         mod $client {
@@ -149,6 +174,11 @@ macro_rules! clients {
             #[test]
             fn a_mistyped_url_costs_no_order() {
                 super::keeps_the_order_until_the_url_is_right($start);
+            }
+
+            #[test]
+            fn an_expired_rejection_costs_no_order() {
+                super::deletes_an_expired_order_only_if_it_exists($start);
             }
 
             #[test]

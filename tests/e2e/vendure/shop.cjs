@@ -99,7 +99,7 @@ async function main() {
       const { state, summary, reply } = await send(service, key, order);
       // A job that fails is done again, with the same key and the same bytes.
       if (state === 'pending') throw new Error(summary);
-      if (state === 'rejected') console.error(summary, reply.details);
+      if (state !== 'created') console.error(summary, reply.details);
     },
   });
   await jobs.start();
