@@ -43,8 +43,8 @@ fn now() -> SqlLiteral<BigInt> {
 /// Executes a command at most once per client and key.
 ///
 /// `execute` must write only through the connection it is given. A success commits with its writes.
-/// A rejection (`Ok` with a 4xx) is stored and replayed too, but its writes are undone. After `Err`
-/// or a crash, everything rolls back and the key is free for a retry.
+/// A rejection (`Ok` with a 4xx) is stored and replayed too, but its writes are undone. After `Err`,
+/// a 5xx or a crash, everything rolls back and the key is free for a retry.
 pub fn run<E: From<diesel::result::Error>>(
     db: &mut Db,
     request: &Request,
@@ -86,7 +86,11 @@ pub fn run<E: From<diesel::result::Error>>(
             db.batch_execute("ROLLBACK TO SAVEPOINT command")?;
         }
 
-        // 3. Store the response.
+        // 3. Store the response, unless a retry might get a better one.
+        if response.status >= 500 {
+            diesel::delete(this_key).execute(db)?;
+            return Ok(Outcome::Failed(response));
+        }
         diesel::update(this_key).set(&response).execute(db)?;
         Ok(Outcome::Executed(id, response))
     })
@@ -180,6 +184,8 @@ impl Response {
 pub enum Outcome {
     Executed(i64, Response),
     Replayed(i64, Response),
+    /// A 5xx, which is not stored.
+    Failed(Response),
     /// The key was already used for a different request.
     Conflict,
     /// A request that has not committed yet holds the lock.
@@ -193,6 +199,7 @@ impl Responder for Outcome {
         let (id, response, replayed) = match self {
             Self::Executed(id, response) => (id, response, "false"),
             Self::Replayed(id, response) => (id, response, "true"),
+            Self::Failed(response) => return response.into_http(&[]),
             Self::Conflict => {
                 return problem(StatusCode::CONFLICT, "This Idempotency-Key was used for a different request.").into();
             }
