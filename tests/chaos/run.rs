@@ -24,9 +24,6 @@ use crate::shop::{End, Shop};
 /// A run that makes no progress for this long has hung.
 const LIMIT: Duration = Duration::from_mins(3);
 
-/// How many orders are being edited at a time.
-const EDITORS: usize = 3;
-
 /// How large a run is.
 #[derive(Clone, Copy)]
 pub struct Scale {
@@ -132,7 +129,7 @@ fn trade(
         }
     };
     let violations = thread::scope(|scope| {
-        let editors: Vec<_> = (0..EDITORS).map(|_| scope.spawn(edit)).collect();
+        let editors: Vec<_> = (0..scenario.editors).map(|_| scope.spawn(edit)).collect();
         scope.spawn(|| shop.trade(front, families, workers, pays));
         for number in 1..=disruptions {
             let due = (families * number / (disruptions + 1)) as u64;
