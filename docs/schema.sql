@@ -233,6 +233,10 @@ CREATE TABLE orders (
     held              BOOLEAN NOT NULL DEFAULT false,
     cancelled_by      TEXT,
     reopened_version  BIGINT,
+    on_hold           BOOLEAN NOT NULL DEFAULT false,
+    was_paid_in_full  BOOLEAN NOT NULL DEFAULT false,
+    returned          TEXT,
+    lowered_lines     TEXT,
     PRIMARY KEY (tenant_id, order_id),
     UNIQUE (tenant_id, channel, external_order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -312,6 +316,7 @@ CREATE TABLE refunds (
     external_refund_id TEXT COLLATE "C",
     document           TEXT NOT NULL,
     created_at         TIMESTAMP NOT NULL,
+    split              TEXT,
     PRIMARY KEY (tenant_id, refund_id),
     UNIQUE (tenant_id, order_id, external_refund_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
