@@ -56,7 +56,7 @@ pub fn of_balance(balance: &Balance) -> Vec<Row> {
         ("Refunded", deducted(balance.refunded), false),
         ("Not paid out", unless_zero(Some(balance.waived)), false),
         ("Net paid", net_paid, true),
-        (if is_overpaid { "Owed to the customer" } else { "Outstanding" }, owed.map(|owed| owed.abs()), true),
+        (if is_overpaid { "Refund due" } else { "Outstanding" }, owed.map(|owed| owed.abs()), true),
     ])
 }
 

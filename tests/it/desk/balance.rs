@@ -93,7 +93,7 @@ on_both_databases! {
         let mut fixture = Fixture::new(&world).await;
         submit::<AmendOrder>(&world, &fixture.order_id, &mugs(1)).await;
         let page = fixture.page().await;
-        assert_shows(&page, &["Refund due", "Owed to the customer</dt><dd>20.00 EUR", "Do not refund it in the shop"]);
+        assert_shows(&page, &["Refund due", "Refund due</dt><dd>20.00 EUR", "Do not refund it in the shop"]);
         assert_shows(&fixture.operator.page("/desk/stuck").await, &[&format!("{}#money", fixture.order_id)]);
 
         fixture.record(&page, "too-much", "returned", "31").await.expect(409);
