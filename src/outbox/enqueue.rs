@@ -64,6 +64,8 @@ fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, 
     match order.state() {
         _ if !cause.has_erp => Ok(false),
         OrderState::Accepted => has_open_export(db, cause.tenant_id, &order.order_id),
+        // The row of an order that this transaction reopens still says that it is cancelled.
+        OrderState::Cancelled(_) if has_open_export(db, cause.tenant_id, &order.order_id)? => Ok(true),
         OrderState::Cancelled(_) | OrderState::Abandoned => was_exported(db, cause.tenant_id, order),
         _ => Ok(true),
     }
