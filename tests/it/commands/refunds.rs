@@ -52,6 +52,7 @@ on_both_databases! {
             read,
             json!({"refundId": answer["refundId"], "status": "refunded", "operationId": operation, "orderId": order_id,
                 "amount": "19.95", "currency": "EUR", "externalRefundId": "87", "reason": "Broken",
+                "creditedAmount": "19.95", "repaidAmount": "0",
                 "items": [{"lineId": "1", "qty": "1", "amount": "19.95"}], "refundedAt": "2026-03-09T10:00:00Z",
                 "links": {"self": path, "order": format!("/v1/orders/{order_id}"), "operation": format!("/v1/operations/{operation}")}})
         );

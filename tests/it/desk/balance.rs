@@ -26,7 +26,8 @@ fn mugs(qty: u32) -> Value {
 
 impl Fixture {
     async fn new(world: &World) -> Fixture {
-        let shop = world.shop();
+        let scopes = ["orders:write", "orders:read", "payments:write", "payments:read", "shipments:write"];
+        let shop = world.caller(TENANT, "shop", &scopes);
         set(world, &Connection { url: None, ..remote(TENANT, Destination::Erp, "sandbox", "") });
         let created = shop.post("/v1/orders", "order", &mugs(3)).await.expect(201).json();
         let order_id = created["orderId"].as_str().expect("an id").to_owned();
