@@ -236,6 +236,7 @@ CREATE TABLE orders (
     on_hold           BOOLEAN NOT NULL DEFAULT false,
     was_paid_in_full  BOOLEAN NOT NULL DEFAULT false,
     returned          TEXT,
+    accepted_unpaid   TEXT,
     lowered_lines     TEXT,
     PRIMARY KEY (tenant_id, order_id),
     UNIQUE (tenant_id, channel, external_order_id)

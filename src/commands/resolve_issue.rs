@@ -1,15 +1,13 @@
 //! `deliveries.resolve`: an operator resolves a shop's webhook event that could not be applied
 //! automatically. The decision goes into the audit log.
 
-use model::ledger::Event;
-
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Text, Violations, code};
 use crate::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, IssueCode, Resolution, State, of_erp};
+use crate::issues::{self, Resolution, State, of_erp};
 use crate::json::Json;
 use crate::order::{Update, decision, ledger};
 use crate::problem::{Code, Problem};
@@ -112,17 +110,18 @@ impl Command for ResolveIssue {
     }
 }
 
-/// Closed issues are an input of the ledger: their money counts as booked, and an underpaid order
+/// Closed issues are an input of the ledger: their money counts as booked, and stopped goods
 /// may ship. Returns whether a message was queued.
 fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandError> {
     let tenant_id = &tx.request.tenant_id;
     let stored = issues::of_order(tx.db, &OrderKey::of_issues(tenant_id, order))?;
-    if stored.iter().any(|(issue, state)| issue.code == IssueCode::PaymentDue && *state == State::Closed) {
-        let update = Update::new(tx.db, tenant_id, order, Event::UnderpaymentAccepted)?;
+    let ledger = ledger::load(tx.db, tenant_id, order)?;
+    let mut closed = stored.iter().filter(|(_, state)| *state == State::Closed);
+    if let Some(event) = closed.find_map(|(issue, _)| decision::chosen_by_closing(issue, &ledger)) {
+        let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
         update.save(tx.db, tx.now)?;
         return Ok(update.notify_erp(tx.db, cause(tx))?);
     }
-    let ledger = ledger::load(tx.db, tenant_id, order)?;
     let balance = ledger.balance();
     if order.paid_and_refunded()? != (balance.paid, balance.refunded) {
         save_state(tx.db, tenant_id, order, &ledger, tx.now)?;

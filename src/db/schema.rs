@@ -106,6 +106,7 @@ diesel::table! {
         on_hold -> Bool,
         was_paid_in_full -> Bool,
         returned -> Nullable<Text>,
+        accepted_unpaid -> Nullable<Text>,
         lowered_lines -> Nullable<Text>,
     }
 }

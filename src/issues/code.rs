@@ -419,10 +419,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Remove them from the delivery, and make sure that they are credited only once.",
         ),
         C::ChangeRejected => ("The ERP did not apply a change: {value}.", "Make it in the ERP by hand."),
-        C::PaidNotRefunded => (
-            "The customer has paid for something that is not delivered{amount}.",
-            "Refund that in the shop. If you return it in another way, record it on the order's page.",
-        ),
+        C::PaidNotRefunded => ("The customer has paid for something that is not delivered{amount}.", ""),
         C::PaymentDue => (
             "The order was raised after its payment, and the rest is unpaid{amount}.",
             "Collect it and record it on the order's page, or take the change back. Done lets the order ship unpaid.",

@@ -12,6 +12,9 @@ use crate::money::Currency;
 /// The subject of [`IssueCode::CancelRejected`] if the cancellation was not the shop's.
 const BY_OPERATOR: &str = "operator";
 
+/// The subject of [`IssueCode::PaidNotRefunded`] if its amount may have been returned twice.
+const UNCONFIRMED: &str = "unconfirmed";
+
 /// The result of an event.
 #[derive(Clone, Debug)]
 pub struct Decision {
@@ -102,6 +105,31 @@ pub fn on_amended(issues: &mut IssueList) {
     issues.end(|issue| issue.code == IssueCode::ChangeRejected && issue.params.changes.iter().all(is_of_lines));
 }
 
+/// An operator who closed the issue of an overpayment may have returned it without recording that.
+/// The shop's next refund would then be a credit, and only the operator knows.
+pub fn check_repayment(issues: &mut IssueList, event: &Event, ledger: &Ledger) {
+    const CODE: IssueCode = IssueCode::PaidNotRefunded;
+    let Event::Refunded(id, refund) = event else { return };
+    if refund.external_refund_id.is_none() {
+        return issues.end(|issue| issue.code == CODE && issue.subject == UNCONFIRMED);
+    }
+    let repaid = ledger.refund(id).map_or(Decimal::ZERO, |entry| entry.split.repaid);
+    if !repaid.is_zero() && issues.0.iter().any(|(issue, state)| issue.code == CODE && *state == State::Closed) {
+        let detail = "This was closed, and a new refund in the shop now counts as returning it. If so, choose Done. \
+            If it had been returned in another way, record that on the order's page, and check the delivery.";
+        issues.raise(about_money(CODE, repaid, ledger).subject(UNCONFIRMED).detail(detail));
+    }
+}
+
+/// The event that an operator has chosen by closing an issue that stops the goods.
+#[must_use]
+pub fn chosen_by_closing(issue: &Issue, ledger: &Ledger) -> Option<Event> {
+    if cancel_declined(ledger).is_some_and(|declined| declined.is(issue)) {
+        return Some(Event::State(StateEvent::CancelAbandoned));
+    }
+    (issue.code == IssueCode::PaymentDue).then_some(Event::UnderpaymentAccepted)
+}
+
 /// Raises and ends the issues that follow from the ledger.
 pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
     let is_refunded = ledger.balance().is_refunded_in_full();
@@ -109,11 +137,11 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
         IssueCode::ShortDelivery => is_refunded || ledger.has_nothing_open(),
         IssueCode::CancelledAfterShipping | IssueCode::GoodsReturned => is_refunded,
         IssueCode::ReopenedInErp => !ledger.state.is_cancelled(),
-        IssueCode::CancelRejected => issue.subject == BY_OPERATOR && cancel_declined(ledger).is_none(),
         _ => false,
     });
-    if let Some(issue) = cancel_declined(ledger) {
-        issues.raise(issue);
+    match cancel_declined(ledger) {
+        Some(issue) => issues.raise(issue),
+        None => issues.0.retain(|(issue, _)| issue.code != IssueCode::CancelRejected || issue.subject != BY_OPERATOR),
     }
     if let Some(returns) = &ledger.returns {
         let issue = Issue::new(IssueCode::GoodsReturned).subject(&returns.latest).value(&returns.latest);
@@ -131,26 +159,34 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
 pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
     let is_open =
         ledger.state == OrderState::CancelDeclined(CancelledBy::Operator) && !ledger.balance().is_refunded_in_full();
-    let detail = "The ERP does not cancel it, and the shop has not been told.";
+    let detail = "The ERP does not cancel it, and the shop has not been told. Done gives the cancellation up, and lets the rest ship.";
     is_open.then(|| Issue::new(IssueCode::CancelRejected).subject(BY_OPERATOR).detail(detail))
 }
 
 fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
+    const ADVICE: &str = "Refund that in the shop. If you return it in another way, record it on the order's page.";
+    if let Some(open) = issues.open(IssueCode::PaidNotRefunded).find(|open| open.subject == UNCONFIRMED) {
+        return Some(open.clone());
+    }
     let issue = about_money(IssueCode::PaidNotRefunded, ledger.refund_due()?, ledger);
     // Version 0.2 had other subjects, so an operator's decision is recognised by its amount.
     let is_decided = |(closed, state): &&(Issue, State)| {
-        *state == State::Closed && closed.code == issue.code && closed.params.amount == issue.params.amount
+        *state == State::Closed
+            && closed.code == issue.code
+            && closed.subject != UNCONFIRMED
+            && closed.params.amount == issue.params.amount
     };
     if let Some((closed, _)) = issues.0.iter().find(is_decided) {
         return Some(closed.clone());
     }
     if !ledger.state.is_cancelled() {
-        return Some(issue.detail("The order was reduced after its payment."));
+        return Some(issue.detail(&format!("The order was reduced after its payment. {ADVICE}")));
     }
     // While the ERP delivers a cancelled order, a refund is the wrong advice.
     let is_delivered = |code| issues.open(code).next().is_some();
-    (!is_delivered(IssueCode::ReopenedInErp) && !is_delivered(IssueCode::CancelledAfterShipping))
-        .then(|| issue.detail("The order is cancelled. If that is a mistake, reopen it in the shop."))
+    (!is_delivered(IssueCode::ReopenedInErp) && !is_delivered(IssueCode::CancelledAfterShipping)).then(|| {
+        issue.detail(&format!("The order is cancelled. If that is a mistake, reopen it in the shop. {ADVICE}"))
+    })
 }
 
 /// The amount is the subject, so closing the issue accepts no other amount.

@@ -40,6 +40,7 @@ fn load_money(db: &mut Db, tenant_id: &TenantId, row: &OrderRow, order: Order) -
         fulfilment: row.fulfilment,
         awaits_payment: row.held,
         on_hold: row.on_hold,
+        accepted_unpaid: row.accepted_unpaid.as_deref().and_then(exact),
         was_paid_in_full: row.was_paid_in_full,
         ..Ledger::new(order)
     };

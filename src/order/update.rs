@@ -130,6 +130,7 @@ impl<'a> Update<'a> {
             if let Some(issue) = self.decision.by_hand.clone() {
                 decision::ask_operator(issues, issue.subject(&self.row.version.to_string()));
             }
+            decision::check_repayment(issues, &self.event, ledger);
             decision::review(issues, ledger, self.erp);
         })
     }
@@ -153,7 +154,6 @@ fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {
         Rejection::AlreadyShipped => {
             (Code::OrderNotReplaceable, "The order has already shipped, in part or in full.".to_owned())
         }
-        Rejection::RefundedInFull => (Code::OrderClosed, "It is refunded in full.".to_owned()),
     };
     Problem::about_order(code, detail, &row.order_id)
 }

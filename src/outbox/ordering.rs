@@ -158,13 +158,17 @@ pub fn make_next_due(
 }
 
 /// The messages of one order that may be sent: the first open one, and any that is already leased,
-/// so that its lease can be taken over. Only a cancellation overtakes, and only payments, because
-/// uncertainty about money must not let goods ship. Unless `cancels_pass`, it does so only when the
-/// first payment needs an operator.
+/// so that its lease can be taken over. Only payments are overtaken, because uncertainty about money
+/// must not let goods ship: by an amendment or a cancellation if the first payment needs an
+/// operator, and with `cancels_pass` by a cancellation at any time.
 fn deliverable(order: &[OpenMessage], cancels_pass: bool) -> impl Iterator<Item = &OpenMessage> {
     let cancel = cancel_behind_payments(order).filter(|_| cancels_pass || order.first().is_some_and(is_parked_payment));
     let leased = order.iter().filter(|message| message.state == State::Leased);
-    order.first().into_iter().chain(cancel).chain(leased)
+    let amendment =
+        order.iter().find(|message| message.kind != MessageType::PaymentReceived.as_str()).filter(|message| {
+            message.kind == MessageType::OrderAmended.as_str() && order.first().is_some_and(is_parked_payment)
+        });
+    order.first().into_iter().chain(cancel).chain(amendment).chain(leased)
 }
 
 /// The order's cancellation, if only payments precede it.

@@ -239,6 +239,8 @@ pub struct OrderRow {
     pub was_paid_in_full: bool,
     /// Its [`Returns`](model::ledger::Returns), as JSON.
     pub returned: Option<String>,
+    /// The amount without which an operator lets it ship, an exact decimal.
+    pub accepted_unpaid: Option<String>,
     /// The `lineId`s that edits have lowered after its payment, as JSON.
     pub lowered_lines: Option<String>,
     /// Its version when it was last reopened. Derived idempotency keys include it, so that a second

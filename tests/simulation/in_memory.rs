@@ -217,6 +217,7 @@ impl Service {
             shipped_at: self.shipped_at,
             corrected_at: None,
             has_corrected_address: false,
+            has_only_old_refunds: false,
         }
     }
 

@@ -53,6 +53,8 @@ pub struct Ledger {
     pub on_hold: bool,
     /// Whether payments covered it until a change raised it. Only then can it be underpaid.
     pub was_paid_in_full: bool,
+    /// The amount without which an operator lets it ship.
+    pub accepted_unpaid: Option<Decimal>,
 }
 
 /// Something that happens to an order.
@@ -66,7 +68,7 @@ pub enum Event {
     Amended(Box<Order>),
     /// The customer makes the payment with this id.
     Paid(String, Payment),
-    /// An operator lets an underpaid order ship, like any that is paid in part.
+    /// An operator lets an underpaid order ship without what it lacks now.
     UnderpaymentAccepted,
     /// The customer gets the refund with this id.
     Refunded(String, Refund),
@@ -98,8 +100,6 @@ pub enum Rejection {
     UnknownRefund,
     /// Goods have left, so the order cannot be replaced.
     AlreadyShipped,
-    /// Nothing is left of the sale, so it cannot be reopened.
-    RefundedInFull,
 }
 
 token_enum! {
@@ -135,6 +135,7 @@ impl Ledger {
             fulfilment: Fulfilment::Open,
             on_hold: false,
             was_paid_in_full: false,
+            accepted_unpaid: None,
         }
     }
 
@@ -232,7 +233,7 @@ impl Ledger {
     pub fn payment_due(&self) -> Option<Decimal> {
         let balance = self.balance();
         let due = -balance.owed()?;
-        (self.was_paid_in_full && due > self.tolerance(&balance)).then_some(due)
+        (self.was_paid_in_full && due > self.accepted_unpaid.unwrap_or(self.tolerance(&balance))).then_some(due)
     }
 
     /// A shop rounds the refund of a piece and the total without that piece separately.
@@ -273,11 +274,11 @@ impl Ledger {
     pub fn apply(&self, event: &Event) -> Result<Ledger, Rejection> {
         let mut next = self.clone();
         match event {
-            Event::State(event) => next.change_state(*event)?,
+            Event::State(event) => next.state = self.state.apply(*event)?,
             Event::Replaced(order) => next.replace(order)?,
             Event::Amended(order) => next.amend(order)?,
             Event::Paid(_, payment) => next.pay(payment)?,
-            Event::UnderpaymentAccepted => next.was_paid_in_full = false,
+            Event::UnderpaymentAccepted => next.accepted_unpaid = self.balance().payable(),
             Event::Refunded(id, refund) => next.add_refund(id, refund)?,
             Event::RefundDeleted(id) => next.delete_refund(id)?,
             Event::Held(on_hold) => next.on_hold = *on_hold,
@@ -290,15 +291,10 @@ impl Ledger {
         }
         next.was_paid_in_full |= self.balance().is_paid() && !next.balance().is_paid();
         next.awaits_payment &= next.order.waits_for_payment() && !next.balance().is_paid();
-        Ok(next)
-    }
-
-    fn change_state(&mut self, event: StateEvent) -> Result<(), Rejection> {
-        self.state = self.state.apply(event)?;
-        if matches!(event, StateEvent::Reopened { .. }) && self.balance().is_refunded_in_full() {
-            return Err(Rejection::RefundedInFull);
+        if next.balance().is_paid() {
+            next.accepted_unpaid = None;
         }
-        Ok(())
+        Ok(next)
     }
 
     fn replace(&mut self, order: &Order) -> Result<(), Rejection> {

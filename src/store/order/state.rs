@@ -98,6 +98,7 @@ pub fn save_state(
         orders::was_paid_in_full.eq(ledger.was_paid_in_full),
         orders::returned.eq(ledger.returns.as_ref().map(|returns| returns.to_json().to_string())),
         orders::lowered_lines.eq(lowered_lines),
+        orders::accepted_unpaid.eq(ledger.accepted_unpaid.map(|amount| amount.to_string())),
         orders::version.eq(row.version + 1),
         orders::updated_at.eq(now),
     );

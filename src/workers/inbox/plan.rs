@@ -123,6 +123,8 @@ pub struct OurOrder {
     pub reopened_version: Option<i64>,
     /// The shop's ids of its refunds, and whether the inbox submitted each.
     pub refunds: Vec<(String, bool)>,
+    /// Whether it has refunds, and has not changed since version 0.2 recorded them.
+    pub has_only_old_refunds: bool,
     /// When it was imported.
     pub created_at: Timestamp,
     /// When its first shipment became known.

@@ -440,6 +440,7 @@ fn load_our_order(
     let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
 
+    let has_only_old_refunds = refund_rows.iter().any(|refund| refund.split.is_none());
     let refunds = refund_rows
         .into_iter()
         .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
@@ -457,6 +458,7 @@ fn load_our_order(
         erased: row.erased_at.is_some(),
         version: row.version,
         refunds: refunds.collect(),
+        has_only_old_refunds,
         created_at: row.created_at,
         shipped_at: shipped_at.min(),
         corrected_at: shop::corrected_at(db, key, &row, &edits)?,

@@ -361,6 +361,7 @@ impl ShopCase {
             shipped_at: (self.shipped != Fulfilment::Open).then(|| at(2)),
             corrected_at: None,
             has_corrected_address: false,
+            has_only_old_refunds: false,
         })
     }
 

@@ -175,9 +175,11 @@ impl Ledger {
 
     /// Adds refunds that have no stored split: those from before version 0.3, and those booked by
     /// hand. When they were made is not known, so what the payments lack of the total counts as
-    /// refunded before them.
+    /// refunded before them, if the refunds come to that much.
     pub fn adopt_refunds(&mut self, refunds: Vec<(Option<String>, Refund)>) {
         let overpaid = self.balance().overpaid();
+        let sum: Decimal = refunds.iter().map(|(_, refund)| refund.amount).sum();
+        let explain_the_rest = !self.was_paid_in_full && self.balance().payable() <= Some(sum);
         let mut refunds: Vec<_> = refunds.into_iter().enumerate().collect();
         refunds.sort_by_key(|(_, (_, refund))| {
             (refund.amount != overpaid, refund.items.iter().any(|item| !item.qty.is_zero()))
@@ -187,7 +189,7 @@ impl Ledger {
         for (place, (id, refund)) in refunds {
             let balance = self.balance();
             let mut entry = self.split(id, refund);
-            let unpaid = balance.payable().filter(|_| !self.was_paid_in_full).unwrap_or_default();
+            let unpaid = balance.payable().filter(|_| explain_the_rest).unwrap_or_default();
             entry.split.waived = entry.split.waived.max(unpaid.min(entry.credited()));
             // The likeliest repayment is split first, but the entries stay oldest first.
             let earlier = places.iter().filter(|other| **other < place).count();

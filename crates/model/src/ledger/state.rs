@@ -86,7 +86,7 @@ impl OrderState {
             (Accepted | Confirmed | CancelDeclined(_) | Rejected, E::Withdrawn(by)) => Cancelled(by),
             (Cancelling(by), E::CancelConfirmed | E::ExportRejected | E::ExportAbandoned) => Cancelled(by),
             (Cancelling(by), E::CancelDeclined) => CancelDeclined(by),
-            (Cancelling(_), E::CancelAbandoned) => Confirmed,
+            (Cancelling(_) | CancelDeclined(_), E::CancelAbandoned) => Confirmed,
             (Accepted | Confirmed | CancelDeclined(_) | Cancelling(_), E::CancelledInErp) => {
                 Cancelled(CancelledBy::Erp)
             }

@@ -41,6 +41,7 @@ fn play(steps: &str) -> Result<Ledger, Rejection> {
             Event::Shipped(parse(&format!(r#"{{"orderId":"o","externalShipmentId":"s"{}}}"#, items("mug", qty))))
         }
         ["return", qty] => Event::Returned(parse(&format!(r#"{{"latest":"r"{}}}"#, items("mug", qty)))),
+        ["accept"] => Event::UnderpaymentAccepted,
         ["hold"] => Event::Held(true),
         ["cancel"] => Event::State(StateEvent::CancelledInErp),
         ["reopen"] => Event::State(StateEvent::Reopened { is_exported: true }),
@@ -95,7 +96,6 @@ fn limits_follow_the_balance() {
         ("refund 10, pay 100", Rejection::Overpayment(90.into())),
         ("pay 100, edit 5 1, refund 30, edit 7 1, pay 21", Rejection::Overpayment(20.into())),
         ("pay 100, edit 5 1, refund 101", Rejection::RefundTooHigh(100.into())),
-        ("pay 100, cancel, refund 100, reopen", Rejection::RefundedInFull),
     ] {
         assert_eq!(play(steps).err(), Some(rejection), "{steps}");
     }
@@ -110,6 +110,8 @@ fn one_function_says_whether_an_order_may_ship() {
         ("pay 100, edit 3 1, refund 50", None, false),
         ("pay 100, refund 100", Some(Stop::Refunded), true),
         ("pay 100, ship 1, refund 100", Some(Stop::Refunded), false),
+        ("pay 100, edit 9 1, accept", None, false),
+        ("pay 100, edit 9 1, accept, edit 10 1", Some(Stop::Underpaid), false),
         ("pay 100, hold", Some(Stop::OnHold), false),
         ("cancel", Some(Stop::Cancelled), false),
     ] {
@@ -143,7 +145,12 @@ fn a_cent_of_rounding_is_not_due() {
 
 #[test]
 fn refunds_without_a_stored_split_get_the_same_one() {
-    for steps in ["pay 100, refund 5, edit 5 1, refund 30 mug 3", "refund 10, pay 90", "pay 100, refund 10 mug 1"] {
+    for steps in [
+        "pay 100, refund 5, edit 5 1, refund 30 mug 3",
+        "refund 10, pay 90",
+        "pay 100, edit 11 1, refund 10",
+        "pay 100, refund 10 mug 1",
+    ] {
         let ledger = play(steps).unwrap();
         let mut old = Ledger { refunds: Vec::new(), was_paid_in_full: false, ..ledger.clone() };
         old.adopt_refunds(ledger.refunds.iter().map(|entry| (entry.id.clone(), entry.refund.clone())).collect());

@@ -51,6 +51,13 @@ impl<'a> Plan<'a> {
         let subject = match conflict.or(self.find(IssueCode::OrderChanged, State::Open)) {
             _ if shop_has_changed => event_id,
             Some(open) => &open.subject,
+            // An edit that an operator has made in the ERP by hand decides what a refund credits.
+            None if !self.has_same_total(ours)
+                && ours.corrected_at.is_none()
+                && !self.unrecorded_refunds(ours).is_zero() =>
+            {
+                event_id
+            }
             None => return,
         };
         let issue =

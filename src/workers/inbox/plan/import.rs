@@ -141,7 +141,7 @@ impl Plan<'_> {
         let refunded: Decimal = current.refunds.iter().flatten().map(|refund| refund.amount).sum();
         if total > refunded {
             let issue = Issue::new(IssueCode::PaidNotRefunded).amount(total - refunded, currency);
-            self.raise(issue.detail("The order was cancelled before it was imported."));
+            self.raise(issue.detail("The order was cancelled before it was imported. Refund that in the shop."));
         }
     }
 

@@ -85,7 +85,7 @@ impl Plan<'_> {
         }
     }
 
-    fn has_same_total(&self, ours: &OurOrder) -> bool {
+    pub(super) fn has_same_total(&self, ours: &OurOrder) -> bool {
         self.facts.current.total.map(|(total, _)| total) == ours.ledger.order.gross()
     }
 
@@ -148,8 +148,14 @@ impl Plan<'_> {
             && ours.refunds.iter().all(|(id, by_inbox)| !by_inbox || current.refund_ids.contains(id));
         let is_in_full =
             (current.stage == Stage::Refunded || has_same_figures) && self.expected_balance(ours).is_refunded_in_full();
+        // Version 0.2 took the refund of a completed order for a return. That sale stays settled.
+        let was_settled = current.completed
+            && current.stage == Stage::Refunded
+            && ours.ledger.state == OrderState::Confirmed
+            && ours.has_only_old_refunds
+            && self.unrecorded_refunds(ours).is_zero();
         // If operators have booked all the refunds, they have dealt with the order, too.
-        is_in_full && !is_return && refunds.any_is_ours && !self.are_refunds_hidden()
+        is_in_full && !is_return && !was_settled && refunds.any_is_ours && !self.are_refunds_hidden()
     }
 
     fn cancel(&mut self, ours: &OurOrder) {

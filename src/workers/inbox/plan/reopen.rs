@@ -44,6 +44,9 @@ impl Plan<'_> {
         let erp = self.facts.erp;
         let waiting = |detail| Issue::new(IssueCode::ReopenWaiting).detail(detail);
         let impossible = |detail: &str| Issue::new(IssueCode::OrderReopened).detail(detail);
+        // An edit is applied only after the reopening, but a higher total already counts.
+        let mut balance = self.expected_balance(ours);
+        balance.total = balance.total.max(self.facts.current.total.map(|(total, _)| total));
         let issue = match ours.ledger.state {
             OrderState::Abandoned => impossible("An operator has abandoned it."),
             OrderState::Cancelling(_) if !erp.reopens => impossible("This kind of ERP cannot reopen an order."),
@@ -53,7 +56,7 @@ impl Plan<'_> {
                     .subject(SAME_SECOND)
             }
             OrderState::Cancelling(_) => waiting("That follows when the ERP has responded to the cancellation."),
-            _ if !self.expected_balance(ours).is_refunded_in_full() => {
+            _ if !balance.is_refunded_in_full() => {
                 let Some(rejection) = self.submit(Step::Reopen(ours.reopened_version), &json!({})) else { return };
                 impossible(&rejection.detail)
             }

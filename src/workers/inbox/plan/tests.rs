@@ -62,6 +62,7 @@ fn in_sync() -> Facts {
         shipped_at: None,
         corrected_at: None,
         has_corrected_address: false,
+        has_only_old_refunds: false,
     };
     let key_retention = Duration::from_hours(1_000);
     Facts {
