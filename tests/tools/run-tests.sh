@@ -50,7 +50,7 @@ total=$($cargo test --locked --quiet "$@" ${dashes:+"$dashes"} --list 2>/dev/nul
 
 number=0
 # The pipe after `run_beside` carries nothing. Unlike `&`, it lets Ctrl-C stop both sides.
-run_beside >"$home/beside" 2>&1 |
+{ run_beside && : >"$home/ended"; } >"$home/beside" 2>&1 |
     { $cargo test --locked --no-fail-fast "$@" 2>&1 || echo "the tests" >>"$home/failed"; } | tee "$home/log" |
     while IFS= read -r line; do
         case $line in
@@ -62,6 +62,7 @@ run_beside >"$home/beside" 2>&1 |
         printf '%s\n' "$line"
     done
 tee -a "$home/log" <"$home/beside"
+[ -e "$home/ended" ] || echo "the chaos tests" >>"$home/failed"
 
 awk '
     $1 == "Running" { program = $2 == "unittests" ? $3 : $2 }

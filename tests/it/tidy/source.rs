@@ -8,7 +8,7 @@ use proc_macro2::{Delimiter, Group, Ident, TokenStream, TokenTree};
 
 /// One file of Rust.
 pub struct Source {
-    /// From the root of the repository, with slashes: `src/api/body.rs`.
+    /// From the root of the repository, with slashes: `src/api/orders.rs`.
     pub path: String,
     /// The text as it is.
     pub text: String,
@@ -63,7 +63,7 @@ impl Source {
         self.path.starts_with("tests/") || self.path.ends_with("/tests.rs")
     }
 
-    /// The top-level module of the file: `api` for `src/api/body.rs`, `main` and
+    /// The top-level module of the file: `api` for `src/api/orders.rs`, `main` and
     /// `lib` for themselves.
     pub fn module(&self) -> &str {
         let inside = self.path.strip_prefix("src/").unwrap_or(&self.path);
@@ -79,7 +79,7 @@ impl Mention {
     }
 }
 
-/// The module a file is: `["api", "body"]` for `src/api/body.rs`, nothing for the root.
+/// The module a file is: `["api", "orders"]` for `src/api/orders.rs`, nothing for the root.
 fn module_path(path: &str) -> Vec<String> {
     let inside = path.strip_prefix("src/").unwrap_or(path);
     match inside.trim_end_matches(".rs").trim_end_matches("/mod") {

@@ -301,23 +301,6 @@ on_either_database! {
         assert_eq!(erp.orders(), ["web/good"]);
     }
 
-    async fn concurrency_limit_holds_across_relays(world: World) {
-        let (erp, one, two) = (FakeErp::start(), ManualRelay::new(&world, &[]), ManualRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "lookup");
-        erp.script(&[Step::HangThenAccept; 4]);
-        for number in 0..8 {
-            create(&shop, &number.to_string()).await;
-        }
-        let others = async {
-            eventually(SOON, "four requests under way", async || (erp.requests("POST").len() == 4).then_some(())).await;
-            assert_eq!(two.step().await, 0);
-            erp.release();
-        };
-        assert_eq!(tokio::join!(one.step(), others).0, 4);
-        two.drain(&world).await;
-        assert_eq!((erp.orders().len(), erp.max_in_flight()), (8, 4));
-    }
-
     /// Field case 66: 500 messages that failed before, and three relays that start together.
     async fn several_relays_share_work_without_duplicates(world: World) {
         let erp = FakeErp::start();
@@ -356,5 +339,24 @@ on_either_database! {
         assert_eq!((erp.orders(), other_erp.orders()), (vec!["web/ours".to_owned()], vec!["web/theirs".to_owned()]));
         assert_eq!(operation(&other, &theirs).await["status"], "succeeded");
         assert_eq!(other_erp.requests("POST").len(), 1);
+    }
+}
+
+support::on_both_databases! {
+    async fn concurrency_limit_holds_across_relays(world: World) {
+        let (erp, one, two) = (FakeErp::start(), ManualRelay::new(&world, &[]), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.script(&[Step::HangThenAccept; 4]);
+        for number in 0..8 {
+            create(&shop, &number.to_string()).await;
+        }
+        let others = async {
+            eventually(SOON, "four requests under way", async || (erp.requests("POST").len() == 4).then_some(())).await;
+            assert_eq!(two.step().await, 0);
+            erp.release();
+        };
+        assert_eq!(tokio::join!(one.step(), others).0, 4);
+        two.drain(&world).await;
+        assert_eq!((erp.orders().len(), erp.max_in_flight()), (8, 4));
     }
 }

@@ -95,24 +95,6 @@ on_either_database! {
         assert_eq!((erp.payments().len(), world.count("operations WHERE status <> 'succeeded'")), (1, 0));
     }
 
-    async fn lease_taken_during_shutdown_is_released(world: World) {
-        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "lookup");
-        let (_, operation_id) = create(&shop, "1").await;
-        let lock = OpenTransaction::begin(world.database(), "UPDATE connections SET failures = 0");
-        let deploy = async {
-            if world.dialect() == Dialect::Postgres {
-                until_waiting(world.database(), 1).await;
-            }
-            relay.abort_attempts();
-            lock.roll_back();
-        };
-        tokio::join!(biased; relay.serve_erp(), deploy);
-        assert_eq!((world.count("outbox WHERE state = 'waiting' AND unknown_since IS NULL"), erp.requests("POST").len()), (1, 0));
-        assert_eq!((ManualRelay::new(&world, &[]).step().await, erp.requests("POST").len()), (1, 1));
-        assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
-    }
-
     async fn poisoned_orders_do_not_open_the_breaker(world: World) {
         let settings = [("ORDERS_ERP_SETTLE", "0s"), ("ORDERS_RELAY_PARALLEL", "8")];
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &settings));
@@ -283,5 +265,25 @@ on_postgres! {
         concurrent.batch_execute("ROLLBACK").expect("the transaction is open");
         relay.drain(&world).await;
         assert_eq!(erp.orders().len(), 2);
+    }
+}
+
+support::on_both_databases! {
+    async fn lease_taken_during_shutdown_is_released(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (_, operation_id) = create(&shop, "1").await;
+        let lock = OpenTransaction::begin(world.database(), "UPDATE connections SET failures = 0");
+        let deploy = async {
+            if world.dialect() == Dialect::Postgres {
+                until_waiting(world.database(), 1).await;
+            }
+            relay.abort_attempts();
+            lock.roll_back();
+        };
+        tokio::join!(biased; relay.serve_erp(), deploy);
+        assert_eq!((world.count("outbox WHERE state = 'waiting' AND unknown_since IS NULL"), erp.requests("POST").len()), (1, 0));
+        assert_eq!((ManualRelay::new(&world, &[]).step().await, erp.requests("POST").len()), (1, 1));
+        assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
     }
 }

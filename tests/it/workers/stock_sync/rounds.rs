@@ -231,7 +231,9 @@ on_either_database! {
         fixture.store.with(|store| store.is_old = true);
         assert_eq!((fixture.round().await, [2, 11, 12, 20, 30].map(|id| fixture.quantity(id))), (None, [7, 7, 7, 7, 0]));
     }
+}
 
+support::on_both_databases! {
     async fn only_the_holder_of_the_lease_writes(world: World) {
         let (fixture, other) = (Fixture::new(&world, 3, 10), syncer(&world));
         // The fake responds to nothing while it waits, so a second round would not end.

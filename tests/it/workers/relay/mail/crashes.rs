@@ -80,6 +80,24 @@ on_either_database! {
         assert_eq!(server.mails().len(), 1);
     }
 
+    /// An operator's approval covers one send, even if the relay crashes during it.
+    async fn killed_during_a_manual_resend(world: World) {
+        let server = FakeSmtp::start();
+        let shop = shop_with_mail(&world, &server);
+        server.script(&[Step::AcceptThenCut, Step::AcceptThenHang]);
+        let order_id = order(&shop, "1").await;
+        let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        shop.post(&format!("/v1/operations/{operation_id}/retry"), "r", &json!({})).await.expect(200);
+        let relay = start(&world);
+        server.wait_for_mails(2);
+        relay.kill();
+        the_next_relay_dead_letters_it(&world, &shop, &message_id, &operation_id).await;
+        assert_eq!((server.mails().len(), server.conversations()), (2, 2));
+    }
+}
+
+support::on_both_databases! {
     async fn shutdown_waits_to_record_a_sent_mail(world: World) {
         let server = FakeSmtp::start();
         let shop = shop_with_mail(&world, &server);
@@ -97,21 +115,5 @@ on_either_database! {
         make_due(&world);
         ManualRelay::new(&world, &[]).drain(&world).await;
         assert_eq!((server.mails().len(), world.count("attempts WHERE outcome = 'unknown'")), (1, 0));
-    }
-
-    /// An operator's approval covers one send, even if the relay crashes during it.
-    async fn killed_during_a_manual_resend(world: World) {
-        let server = FakeSmtp::start();
-        let shop = shop_with_mail(&world, &server);
-        server.script(&[Step::AcceptThenCut, Step::AcceptThenHang]);
-        let order_id = order(&shop, "1").await;
-        let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
-        ManualRelay::new(&world, &[]).drain(&world).await;
-        shop.post(&format!("/v1/operations/{operation_id}/retry"), "r", &json!({})).await.expect(200);
-        let relay = start(&world);
-        server.wait_for_mails(2);
-        relay.kill();
-        the_next_relay_dead_letters_it(&world, &shop, &message_id, &operation_id).await;
-        assert_eq!((server.mails().len(), server.conversations()), (2, 2));
     }
 }
