@@ -159,10 +159,10 @@ impl Context<'_> {
             }
             (OrderCancelled, State::Abandoned) => self.change_state(StateEvent::CancelAbandoned)?,
             (OrderReopened, State::Abandoned) if self.order.state().is_in_erp() => {
-                self.change_state(StateEvent::CancelledInErp)?
+                self.change_state(StateEvent::CancelledInErp)?;
             }
             (OrderAmended, State::Delivered) => {
-                issues::of_erp::update(self.db, self.tenant_id, self.order, decision::on_amended)?
+                issues::of_erp::update(self.db, self.tenant_id, self.order, decision::on_amended)?;
             }
             (OrderAmended, State::Rejected) => {
                 let reason = failure.map(ToString::to_string).unwrap_or_default();

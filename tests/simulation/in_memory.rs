@@ -289,7 +289,7 @@ impl Service {
                 Ok(()) if message == MessageType::OrderAmended => decision::on_amended(&mut self.issues),
                 Ok(()) => {}
                 Err(Rejected) => {
-                    self.issues.raise(Issue::new(IssueCode::ChangeRejected).subject(&self.version.to_string()))
+                    self.issues.raise(Issue::new(IssueCode::ChangeRejected).subject(&self.version.to_string()));
                 }
             }
         }

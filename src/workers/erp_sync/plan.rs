@@ -77,7 +77,7 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
     let raise = |code| Action::Raise(Issue::new(code));
     match (ledger.state, sale.cancelled) {
         (OrderState::Confirmed | OrderState::CancelDeclined(_), true) if !customer_has_goods => {
-            actions.push(Action::Cancel)
+            actions.push(Action::Cancel);
         }
         (OrderState::Confirmed | OrderState::CancelDeclined(_) | OrderState::Cancelled(_), true) => {
             actions.extend((customer_has_goods && !is_refunded).then(|| raise(IssueCode::CancelledAfterShipping)));

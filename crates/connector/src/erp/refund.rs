@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use model::ledger::Balance;
 use model::money::{Currency, sum};
 use model::order::{LineKind, Order, OrderLine, Tax, Totals};
 use model::refund::{Refund, RefundedLine};
@@ -98,11 +99,12 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
     let sold = order.items.iter().map(|line| (line, gross(line, order).unwrap_or_default()));
     let open = by_tax(sold.chain(credited.iter().chain(&items).map(|line| (line, -line.total.unwrap_or_default()))));
     let card = open.iter().find(|(line, paid)| line.kind == LineKind::GiftCard && *paid <= rest);
+    let balance = Balance { total: order.gross(), refunded: total(credited) + refund.amount, ..Balance::default() };
     let shares = match card {
         // The named goods cost more than the refund: a gift card paid the difference.
         Some((card, _)) if rest < Decimal::ZERO => vec![(*card, rest)],
         // The final refund reverses the whole sale, including tax and gift cards.
-        _ if order.gross() == Some(total(credited) + refund.amount) && !open.is_empty() => open,
+        _ if balance.is_refunded_in_full() && !open.is_empty() => open,
         // The shop keeps part of the price of the named goods.
         _ if rest < Decimal::ZERO => {
             spread(rest, by_tax(items.iter().map(|line| (line, line.total.unwrap_or_default()))))

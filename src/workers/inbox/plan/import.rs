@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use connector::shop::{Snapshot, Stage};
+use model::ledger::Balance;
 use rust_decimal::Decimal;
 
 use super::{Action, EventKind, Facts, Plan, Step};
@@ -139,8 +140,9 @@ impl Plan<'_> {
         let current = &self.facts.current;
         let Some((total, currency)) = current.total.filter(|_| current.payment.is_some()) else { return };
         let refunded: Decimal = current.refunds.iter().flatten().map(|refund| refund.amount).sum();
-        if total > refunded {
-            let issue = Issue::new(IssueCode::PaidNotRefunded).amount(total - refunded, currency);
+        let kept = Balance { paid: total, refunded, ..Balance::default() }.net_paid();
+        if kept > Decimal::ZERO {
+            let issue = Issue::new(IssueCode::PaidNotRefunded).amount(kept, currency);
             self.raise(issue.detail("The order was cancelled before it was imported. Refund that in the shop."));
         }
     }
