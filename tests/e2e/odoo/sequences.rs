@@ -167,18 +167,22 @@ on_postgres! {
         shop.expect("sale 56.50 2", &[]);
         assert_eq!(shop.tenant.odoo.lines(street, "stock_picking"), ["Hof 2", "Hof 3"]);
 
-        // A line that Odoo cannot take keeps neither the address nor the other lines back.
-        let warnings = "stock_picking WHERE note LIKE '%Check before shipping%unknown SKU CUP%'";
+        // A line that Odoo cannot take does not keep the others back.
+        let warnings = "stock_picking WHERE note LIKE '%Check before shipping%unknown SKU%'";
         shop.tenant.press("stock.picking", "do_print_picking");
-        shop.order["shipping"]["address_1"] = json!("Hof 4");
         shop.edit(&[(MUG, 3), (Article { line_id: 3, sku: "CUP", ..MUG }, 1)]).await;
         shop.expect("sale 43.60 1", &["change_rejected"]);
-        assert_eq!(shop.tenant.odoo.lines(street, warnings), ["Hof 4"]);
+        assert_eq!(shop.tenant.odoo.database.count(warnings), 1);
         shop.tenant.create("product.product", &json!({"name": "CUP", "default_code": "CUP", "invoice_policy": "order"}));
-        shop.move_to("Hof 5").await;
+        shop.move_to("Hof 4").await;
         shop.expect("sale 56.50 1 1", &[]);
         assert_eq!(shop.tenant.odoo.database.count(warnings), 0);
         assert_eq!(shop.tenant.close_books(), "56.50 -12.90 12.90");
+        // Nor the address.
+        shop.order["shipping"]["address_1"] = json!("Hof 5");
+        shop.edit(&[(MUG, 3), (Article { line_id: 4, sku: "JUG", ..MUG }, 1)]).await;
+        shop.expect("sale 43.60 1", &["change_rejected"]);
+        assert_eq!(shop.tenant.odoo.lines(street, warnings), ["Hof 5"]);
 
         // A webhook leaves between *Add item* and *Recalculate*, when the new line has no tax.
         shop.buy_unpaid(&[(MUG, 1)]).await;
