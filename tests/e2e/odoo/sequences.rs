@@ -115,6 +115,26 @@ on_postgres! {
         assert_eq!(shop.tenant.close_books(), "43.60");
     }
 
+    async fn picked_goods_are_lowered_and_can_only_be_held_by_a_warning(world: World) {
+        let mut shop = Shop::open(&world);
+        let warehouse = shop.tenant.odoo.id("stock_warehouse");
+        shop.tenant.odoo.staff("stock.warehouse/write", &json!({"ids": [warehouse], "vals": {"delivery_steps": "pick_ship"}}));
+        shop.buy(&[(MUG, 3)]).await;
+        shop.ship(3).await;
+        shop.edit(&[(MUG, 2)]).await;
+        shop.refund("12.90", &[]).await;
+        // Two go to the customer, and one back on the shelf.
+        shop.expect("sale 30.70 2 1", &[]);
+
+        let warnings = "stock_picking WHERE name LIKE '%OUT%' AND note LIKE '%Do not ship%'";
+        shop.set_status("on-hold").await;
+        shop.expect("sale 30.70 2 1", &["change_rejected", "goods_stopped"]);
+        assert_eq!(shop.tenant.odoo.database.count(warnings), 1);
+        shop.set_status("processing").await;
+        shop.expect("sale 30.70 2 1", &[]);
+        assert_eq!(shop.tenant.odoo.database.count(warnings), 0);
+    }
+
     async fn a_cancelled_order_leaves_nothing_to_ship_or_post(world: World) {
         let mut shop = Shop::open(&world);
         // Completed before its parcel has left, and then refunded.

@@ -230,7 +230,14 @@ impl Session<'_> {
         let rows = self.api.search(SALE_LINE, json!([["order_id", "=", sale_id]]), LINE_FIELDS).await?;
         let line_ids = ids(&rows);
         let names = self.names_of(SALE_LINE, &line_ids).await?;
-        let moves = self.api.search(MOVE, json!([["sale_line_id", "in", line_ids]]), MOVE_FIELDS).await?;
+        // Without the moves that put picked goods back on the shelf.
+        let domain = json!([
+            ["sale_line_id", "in", line_ids],
+            "|",
+            ["location_id.usage", "!=", "internal"],
+            ["location_final_id", "not any", [["usage", "=", "internal"]]],
+        ]);
+        let moves = self.api.search(MOVE, domain, MOVE_FIELDS).await?;
         let line = |row: &Json| {
             let id = value::id(row, &["id"])?;
             let name = names.text(&id.to_string()).unwrap_or_default();
