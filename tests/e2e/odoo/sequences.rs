@@ -115,6 +115,20 @@ on_postgres! {
         assert_eq!(shop.tenant.close_books(), "43.60");
     }
 
+    async fn an_unrelated_change_does_not_bring_back_what_staff_have_struck(world: World) {
+        let mut shop = Shop::open(&world);
+        shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
+        let book = shop.tenant.odoo.id("sale_order_line WHERE name = 'BOOK'");
+        shop.tenant.odoo.staff("sale.order.line/write", &json!({"ids": [book], "vals": {"product_uom_qty": 0}}));
+        shop.set_status("on-hold").await;
+        shop.set_status("processing").await;
+        assert_eq!(shop.tenant.sale(), "sale 17.80 1");
+        assert!(shop.issue_details().contains("the sale has 0 of 'BOOK' and the order 1"));
+        shop.edit(&[(MUG, 1)]).await;
+        shop.refund("24.00", &[]).await;
+        shop.expect("sale 17.80 1", &[]);
+    }
+
     async fn picked_goods_are_lowered_and_can_only_be_held_by_a_warning(world: World) {
         let mut shop = Shop::open(&world);
         let warehouse = shop.tenant.odoo.id("stock_warehouse");

@@ -40,6 +40,9 @@ pub(super) enum Status {
     Draft,
     /// The draft for a refund that is deleted, or whose credit an edit has changed.
     Outdated,
+    /// The draft for a refund that neither the ledger nor the message knows. Only the refund's own
+    /// withdrawal cancels it, because a restore may have lost the refund.
+    Unclaimed,
     Posted,
     Cancelled,
 }
@@ -148,7 +151,7 @@ impl Session<'_> {
             Some(Document {
                 id,
                 number: number_of(record),
-                status: self.status(goal, record, &kind, name)?,
+                status: self.status(goal, record, &kind, name),
                 kind,
                 partner: linked_id(record, "partner_id"),
                 total: figure(record, "amount_total"),
@@ -171,18 +174,17 @@ impl Session<'_> {
         }
     }
 
-    /// `None` for the draft of a refund that neither the ledger nor the message knows. Only the
-    /// refund's own withdrawal cancels that, because a restore may have lost the refund.
-    fn status(&self, goal: &Goal<'_>, record: &Json, kind: &Kind, external_id: &str) -> Option<Status> {
+    fn status(&self, goal: &Goal<'_>, record: &Json, kind: &Kind, external_id: &str) -> Status {
         match (state(record), kind) {
             ("draft", Kind::Refund(refund_id)) => match goal.ledger.refund(refund_id) {
-                Some(entry) if self.credit_note_id(entry).to_string() == external_id => Some(Status::Draft),
-                Some(_) => Some(Status::Outdated),
-                None => (goal.refund_id() == Some(refund_id)).then_some(Status::Outdated),
+                Some(entry) if self.credit_note_id(entry).to_string() == external_id => Status::Draft,
+                Some(_) => Status::Outdated,
+                None if goal.refund_id() == Some(refund_id) => Status::Outdated,
+                None => Status::Unclaimed,
             },
-            ("draft", _) => Some(Status::Draft),
-            ("cancel", _) => Some(Status::Cancelled),
-            _ => Some(Status::Posted),
+            ("draft", _) => Status::Draft,
+            ("cancel", _) => Status::Cancelled,
+            _ => Status::Posted,
         }
     }
 }

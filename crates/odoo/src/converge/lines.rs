@@ -36,6 +36,14 @@ impl Session<'_> {
         for problem in positions.iter().filter(|position| position.is_followed).filter_map(excess) {
             problems.add(problem);
         }
+        for position in positions.iter().filter(|position| position.is_struck) {
+            problems.add(format!(
+                "the sale has {} of '{}' and the order {}, which was left as it is; correct it in the shop or in the ERP",
+                position.sold.qty,
+                position.sold.title(),
+                (position.ordered - position.taken_off()).normalize()
+            ));
+        }
         // Any other problem explains a different total.
         if goal.covers_all_lines() && problems.0.len() == known {
             problems.catch(self.match_total(goal, sale, &positions).await)?;

@@ -15,7 +15,7 @@ use model::refund::RefundedLine;
 use rust_decimal::Decimal;
 
 use super::Goal;
-use super::books::Books;
+use super::books::{Books, Kind, Status};
 use super::snapshot::{Origin, Sale, SaleLine};
 use crate::Session;
 use crate::catalogue::{self, Catalogue, Product, Units};
@@ -29,6 +29,8 @@ pub(super) struct Position<'a> {
     pub(super) line: Option<&'a OrderLine>,
     /// Whether this message may change it.
     pub(super) is_followed: bool,
+    /// Whether an amendment leaves it alone, because staff have lowered it.
+    pub(super) is_struck: bool,
     pub(super) ordered: Decimal,
     goal: &'a Goal<'a>,
     books: &'a Books,
@@ -68,16 +70,25 @@ impl Position<'_> {
     /// The quantity that the line is to have, and that Odoo invoices by.
     pub(super) fn quantity(&self) -> Decimal {
         let wanted = (self.ordered - self.taken_off()).max(self.sold.kept());
-        // Staff may have lowered the line for a refund that they have booked by hand.
-        let by_hand = self.goal.ledger.refunds.iter().filter(|entry| entry.id.is_none());
-        let is_explained = wanted - self.sold.qty <= self.qty_in(by_hand.flat_map(|entry| &entry.split.items));
         if !self.is_followed {
             self.sold.qty
-        } else if is_explained || self.goal.is(MessageType::RefundCreated) {
+        } else if self.goal.is(MessageType::RefundCreated) {
             wanted.min(self.sold.qty)
         } else {
             wanted
         }
+    }
+
+    /// Whether the line has less than refunds explain, and the amendment does not change its quantity.
+    fn is_struck_by_staff(&self) -> bool {
+        let Some((line, previous)) = self.line.zip(self.goal.previous.as_ref()) else { return false };
+        let is_unchanged =
+            |old: &OrderLine| old.line_id == line.line_id && old.name == line.name && old.qty == line.qty;
+        // The credit note of a deleted refund explains it until that is withdrawn.
+        let notes =
+            self.books.0.iter().filter(|note| matches!(note.kind, Kind::Refund(_)) && note.status != Status::Cancelled);
+        let linked: Decimal = notes.map(|note| note.qty_of(self.sold.id)).sum();
+        previous.items.iter().any(is_unchanged) && self.sold.qty < self.ordered - linked.max(self.taken_off())
     }
 
     /// The quantity that the open deliveries are to hold. What staff have decided not to ship stays
@@ -178,10 +189,19 @@ impl Session<'_> {
                 None => None,
             };
             let books = &sale.books;
-            let position =
-                Position { sold, line, is_followed: false, ordered: ordered.unwrap_or(sold.qty), goal, books };
+            let position = Position {
+                sold,
+                line,
+                is_followed: false,
+                is_struck: false,
+                ordered: ordered.unwrap_or(sold.qty),
+                goal,
+                books,
+            };
             let named = position.qty_in(goal.delivery.content.refund.iter().flat_map(|refund| &refund.items));
-            Position { is_followed: ordered.is_some() && (goal.covers_all_lines() || !named.is_zero()), ..position }
+            let is_struck = position.is_struck_by_staff();
+            let is_meant = goal.covers_all_lines() || !named.is_zero();
+            Position { is_followed: ordered.is_some() && is_meant && !is_struck, is_struck, ..position }
         };
         Ok(sale.lines.iter().map(position).collect())
     }
