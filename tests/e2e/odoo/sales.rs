@@ -64,7 +64,9 @@ on_both_databases! {
         let tenant = Tenant::of(&world);
         for (name, total, mut order) in table() {
             order["totals"] = json!({"gross": total});
-            tenant.refund(&tenant.order(name, order).await, total).await;
+            let order_id = tenant.order(name, order).await;
+            tenant.deliver().await;
+            tenant.refund(&order_id, total).await;
             tenant.deliver().await;
             let [mut sales, _, _, mut credit_notes] = tenant.books();
             assert_eq!(sales.pop(), Some(format!("web/{name} sale {total}")));
