@@ -83,6 +83,6 @@ fn enter_by_hand(world: &mut World, issue: &Issue) {
     }
     sale.reverse_postings();
     sale.is_stopped &= service.ledger.awaits_payment || (service.erp.amends && service.ledger.stop().is_some());
-    sale.is_stopped |= service.ledger.stop() == Some(Stop::Refunded);
+    sale.is_stopped |= service.ledger.balance().is_refunded_in_full();
     let _ = sale.follow(&service.ledger);
 }

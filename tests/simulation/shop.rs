@@ -54,6 +54,8 @@ pub struct Shop {
     pub cash: i64,
     pub refunds: Vec<Refund>,
     pub was_reduced: bool,
+    /// A removed line never comes back: the shop would give it another id.
+    removed: [bool; 2],
     pub was_completed: bool,
     pub modified_at: i64,
 }
@@ -69,6 +71,7 @@ impl Shop {
             cash: if method == Method::Card { price(ordered) } else { 0 },
             refunds: Vec::new(),
             was_reduced: false,
+            removed: [false; 2],
             was_completed: false,
             modified_at: 0,
         }
@@ -103,8 +106,9 @@ impl Shop {
     pub fn edit(&mut self, product: Product, change: i64) {
         let mut ordered = self.ordered;
         ordered[product] = (ordered[product] + change).max(0);
-        if self.is_active() && ordered != [0, 0] && ordered != self.ordered {
+        if self.is_active() && !self.removed[product] && ordered != [0, 0] && ordered != self.ordered {
             self.ordered = ordered;
+            self.removed[product] = ordered[product] == 0;
             self.was_reduced |= change < 0;
         }
     }

@@ -92,8 +92,8 @@ const FROM_THE_SHOP: &[Row<ShopCase>] = &[
     (|c| c.ours != Ours::Missing && !c.is_active() && !c.is_purchased(), ""),
     (|c| c.ours == Ours::CancelledElsewhere && matches!(c.shop, Shop::Processing | Shop::Edited), ""),
     (|c| c.ours == Ours::CancelledElsewhere && c.shop == Shop::Paid, "paid"),
-    (|c| c.is_reopened() && c.ours == Ours::CancelledByShop && c.refunds != Refunds::Full, "reopen"),
-    (|c| c.is_reopened() && c.ours == Ours::CancelledByShop && c.refunds == Refunds::Full, "!reopen_waiting"),
+    (|c| c.is_reopened() && c.ours == Ours::CancelledByShop && (c.refunds != Refunds::Full || c.shop == Shop::Edited), "reopen"),
+    (|c| c.is_reopened() && c.ours == Ours::CancelledByShop && c.refunds == Refunds::Full && c.shop != Shop::Edited, "!reopen_waiting"),
     (|c| c.is_reopened() && c.ours == Ours::Cancelling && c.capable, "!reopen_waiting"),
     (|c| c.is_reopened() && c.ours == Ours::Cancelling && !c.capable, "!order_reopened"),
 ];

@@ -87,6 +87,19 @@ impl RefundEntry {
         amount
     }
 
+    /// How many of its credited pieces of a line this amount pays for.
+    fn pieces_for(&self, amount: Decimal, line_id: &str, order: &Order) -> Decimal {
+        let Some(item) = self.split.items.iter().find(|item| item.line_id == line_id && !item.qty.is_zero()) else {
+            return Decimal::ZERO;
+        };
+        let whole = value(item, order);
+        if amount >= whole {
+            item.qty
+        } else {
+            (amount / whole * item.qty).trunc_with_scale(item.qty.normalize().scale())
+        }
+    }
+
     /// Removes up to `qty` of a line from the credit. Returns that quantity and its value.
     fn remove_goods(&mut self, line_id: &str, qty: Decimal, order: &Order) -> (Decimal, Decimal) {
         let names_goods = |item: &&mut RefundedLine| item.line_id == line_id && !item.qty.is_zero();
@@ -143,6 +156,7 @@ impl Ledger {
     /// After an edit: goods that were refunded, and are now also struck from the order, count once.
     pub(super) fn repay_struck_goods(&mut self, previous: &Order) {
         let mut overpaid = self.balance().overpaid();
+        let rounding = Decimal::new(2, previous.minor_digits());
         // Before the payment they do not, because the shop then charges the total less all refunds.
         for line in previous.items.iter().filter(|_| !self.paid.is_zero()) {
             let Some(line_id) = &line.line_id else { continue };
@@ -151,10 +165,17 @@ impl Ledger {
             if struck > Decimal::ZERO || now.is_some_and(|now| now.total < line.total) {
                 self.lowered_lines.insert(line_id.clone());
             }
+            let mut excess = self.goods_of(line).credited - (line.qty - struck);
             for entry in self.refunds.iter_mut().rev() {
-                let (qty, amount) = entry.remove_goods(line_id, struck, previous);
+                // Pieces that the line no longer has were struck for certain, even if other goods
+                // replace them. Otherwise the edit may only take an earlier raise back.
+                let repaid = entry.pieces_for(overpaid + rounding, line_id, previous);
+                let most = struck.min(excess.max(repaid));
+                let (qty, amount) = entry.remove_goods(line_id, most, previous);
                 struck -= qty;
-                overpaid -= entry.repay(amount.min(overpaid), previous);
+                excess -= qty;
+                let amount = if amount > overpaid + rounding { amount } else { amount.min(overpaid) };
+                overpaid = (overpaid - entry.repay(amount, previous)).max(Decimal::ZERO);
             }
         }
         for entry in &mut self.refunds {

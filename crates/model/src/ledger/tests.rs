@@ -75,6 +75,8 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
         ("pay 100, edit 8 0, refund 20 mug 2", [0, 20, 60, 20, 6]),
         ("pay 100, edit 7 1, refund 7, refund 10 mug 1", [10, 7, 83, 0, 7]),
         ("cancel, pay 100", [0, 0, 0, 100, 8]),
+        ("pay 100, refund 10 mug 1, edit 9 1, edit 8 1", [0, 10, 90, 0, 7]),
+        ("pay 100, refund 20 book 1, edit 10 1, edit 10 0", [20, 0, 100, -20, 10]),
         ("refund 10, pay 90", [0, 10, 90, 0, 8]),
         ("refund 10, pay 90, edit 5 1", [10, 0, 70, 20, 5]),
         ("refund 20 book 1, pay 80, edit 8 0", [20, 0, 80, 0, 8]),

@@ -26,8 +26,8 @@ const IMPORT_ISSUES: &[IssueCode] = &[
 /// For this long after the first day begins, a webhook of the day before may just be late.
 const LATE_WEBHOOK: Duration = Duration::from_hours(1);
 
-/// An order that came back after its delivery was sold all the same: the ERP needs the sale, the
-/// payment and the credit note.
+/// An order that came back after its delivery was sold all the same, and is imported. Its refund
+/// then calls it off, because the ERP has no parcel of it.
 fn is_sale(snapshot: &Snapshot) -> bool {
     snapshot.stage == Stage::Purchased || (snapshot.stage == Stage::Refunded && snapshot.completed)
 }
