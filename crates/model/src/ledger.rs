@@ -15,6 +15,8 @@ use crate::time::Timestamp;
 use crate::token_enum;
 
 mod balance;
+mod books;
+mod comparison;
 mod goods;
 mod split;
 mod state;
@@ -22,6 +24,10 @@ mod state;
 mod tests;
 
 pub use balance::Balance;
+pub use books::{Books, Document, DocumentKind};
+pub use comparison::{
+    ComparedLine, ComparedPayment, Comparison, Difference, DifferenceKind, Dispatch, ErpGoods, ErpSale,
+};
 pub use goods::{Fulfilment, Goods, Returns};
 pub use split::{RefundEntry, Split};
 pub use state::{CancelledBy, OrderState, StateEvent};
@@ -251,17 +257,28 @@ impl Ledger {
     /// quantities settles them if it covers their price.
     #[must_use]
     pub fn has_unsettled_return(&self) -> bool {
-        if self.returns.is_none() || self.state.is_cancelled() || self.balance().is_refunded_in_full() {
+        if self.returns.is_none() || self.state.cancelled_by().is_some() || self.balance().is_refunded_in_full() {
             return false;
         }
         // Without ids, nothing says which lines have come back.
         if self.goods().any(|(line, _)| line.line_id.is_none()) {
             return true;
         }
-        let unsettled = self.goods().filter(|(_, goods)| !goods.unsettled().is_zero());
-        let price = crate::money::sum(unsettled.map(|(line, goods)| self.order.price_of(line, goods.unsettled())));
-        let credit: Decimal = self.refunds.iter().map(|entry| entry.credit_without_goods(&self.order)).sum();
-        price.is_none_or(|price| price - credit > Decimal::new(1, self.order.minor_digits()))
+        !self.refunds_cover(&[])
+    }
+
+    /// What refunds credit without naming a quantity.
+    #[must_use]
+    pub fn credit_without_goods(&self) -> Decimal {
+        self.refunds.iter().map(|entry| entry.credit_without_goods(&self.order)).sum()
+    }
+
+    /// Whether refunds without quantities cover the price of the unsettled returns, and of `more`.
+    fn refunds_cover(&self, more: &[(&OrderLine, Decimal)]) -> bool {
+        let unsettled = self.goods().map(|(line, goods)| (line, goods.unsettled()));
+        let pieces = unsettled.chain(more.iter().copied()).filter(|(_, qty)| !qty.is_zero());
+        let price = crate::money::sum(pieces.map(|(line, qty)| self.order.price_of(line, qty)));
+        price.is_some_and(|price| price - self.credit_without_goods() <= Decimal::new(1, self.order.minor_digits()))
     }
 
     /// The refund with this id.

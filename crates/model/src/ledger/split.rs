@@ -194,6 +194,14 @@ impl Ledger {
         }
     }
 
+    /// Adds a refund that was booked by hand before the payment, and so moved no money.
+    pub fn adopt_unpaid_refund(&mut self, refund: Refund) {
+        let mut entry = self.split(None, refund);
+        entry.split.repaid = Decimal::ZERO;
+        entry.split.waived = entry.refund.amount;
+        self.refunds.push(entry);
+    }
+
     /// Adds refunds that have no stored split: those from before version 0.3, and those booked by
     /// hand. When they were made is not known, so what the payments lack of the total counts as
     /// refunded before them, if the refunds come to that much.
