@@ -191,6 +191,20 @@ CREATE INDEX operations_by_time ON operations (tenant_id, created_at, operation_
 CREATE INDEX operations_unresolved ON operations (tenant_id, updated_at, operation_id)
     WHERE status = 'unresolved';
 
+CREATE TABLE order_checks (
+    tenant_id  TEXT COLLATE "C" NOT NULL,
+    order_id   TEXT COLLATE "C" NOT NULL,
+    ordered_at TIMESTAMP NOT NULL,
+    verdict    TEXT NOT NULL,
+    comparison TEXT,
+    checked_at TIMESTAMP,
+    due_at     TIMESTAMP,
+    PRIMARY KEY (tenant_id, order_id)
+) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX order_checks_by_verdict ON order_checks (tenant_id, verdict, ordered_at, order_id);
+CREATE INDEX order_checks_due ON order_checks (tenant_id, due_at)
+    WHERE due_at IS NOT NULL;
+
 CREATE TABLE order_lines (
     tenant_id TEXT COLLATE "C" NOT NULL,
     order_id  TEXT COLLATE "C" NOT NULL,

@@ -44,6 +44,12 @@ pub fn follows_ledger(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError
     Ok(driver.is_some_and(|driver| driver.follows_ledger()))
 }
 
+/// Whether the orders of this ERP are compared with its books.
+#[must_use]
+pub fn reports_books(erp: &connection::Connection) -> bool {
+    driver(&erp.kind).is_some_and(|driver| driver.reports_books())
+}
+
 /// The connectors of all supported shop platforms.
 pub const SHOPS: &[&dyn ShopConnector] = &[&woocommerce::WooCommerce];
 

@@ -13,6 +13,7 @@ use crate::order::{Update, decision, ledger};
 use crate::problem::{Code, Problem};
 use crate::store::audit_log::{self, Entry};
 use crate::store::order::{OrderRow, save_state};
+use crate::store::order_check;
 use crate::store::shop::OrderKey;
 
 /// The path parameter with the id from `GET /v1/stuck`.
@@ -94,6 +95,9 @@ impl Command for ResolveIssue {
             now: tx.now,
         };
         audit_log::record(tx.db, &entry)?;
+        if let Some(order) = &order {
+            order_check::invalidate(tx.db, &request.tenant_id, &order.order_id, tx.now)?;
+        }
         let has_message = match &order {
             Some(order) if resolution == Resolution::Close => follow_decision(tx, order)?,
             _ => false,

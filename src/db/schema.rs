@@ -112,6 +112,18 @@ diesel::table! {
 }
 
 diesel::table! {
+    order_checks (tenant_id, order_id) {
+        tenant_id -> Text,
+        order_id -> Text,
+        ordered_at -> Timestamp,
+        verdict -> Text,
+        comparison -> Nullable<Text>,
+        checked_at -> Nullable<Timestamp>,
+        due_at -> Nullable<Timestamp>,
+    }
+}
+
+diesel::table! {
     order_names (tenant_id, name, order_id) {
         tenant_id -> Text,
         name -> Text,
@@ -420,6 +432,7 @@ diesel::allow_tables_to_appear_in_same_query!(tenants, clients, api_keys, desk_s
 diesel::allow_tables_to_appear_in_same_query!(orders, inbox_events, shop_orders, issues);
 diesel::allow_tables_to_appear_in_same_query!(api_keys, connections, claims, operations);
 diesel::allow_tables_to_appear_in_same_query!(orders, order_lines, outbox);
+diesel::allow_tables_to_appear_in_same_query!(orders, order_checks);
 diesel::allow_tables_to_appear_in_same_query!(outbox, attempts, connections);
 diesel::allow_tables_to_appear_in_same_query!(outbox, operations);
 diesel::allow_tables_to_appear_in_same_query!(interventions, operations);

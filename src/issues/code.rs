@@ -91,7 +91,7 @@ text_enum! {
         PaymentDue = "payment_due",
         /// The order is not cancelled, and may not ship.
         GoodsStopped = "goods_stopped",
-        /// The ERP will ship nothing more, and goods are neither shipped nor refunded.
+        /// Goods are neither shipped, nor on an open delivery, nor refunded.
         ShortDelivery = "short_delivery",
         /// The ERP has received a return.
         GoodsReturned = "goods_returned",
@@ -99,6 +99,16 @@ text_enum! {
         CancelledAfterShipping = "cancelled_after_shipping",
         /// The sale of a cancelled order is active in the ERP.
         ReopenedInErp = "reopened_in_erp",
+        /// The ERP has no sale for an order that it had confirmed.
+        SaleMissing = "sale_missing",
+        /// The ERP ships an order that has to wait, or holds back one that may ship.
+        DeliveryDiffers = "delivery_differs",
+        /// The ERP ships goods that the order does not have.
+        ExcessDelivery = "excess_delivery",
+        /// The ERP's invoices less its credit notes are not the order's net sale.
+        NetSaleDiffers = "net_sale_differs",
+        /// A payment that the service has booked was changed in the ERP.
+        PaymentDiffers = "payment_differs",
         /// A parcel or its tracking number could not be recorded.
         ParcelNotRecorded = "parcel_not_recorded",
         /// The stock sync has no figure for products whose stock the shop manages.
@@ -119,6 +129,9 @@ impl IssueCode {
         IssueCode::RefundMissing,
         IssueCode::RefundDeleted,
     ];
+
+    /// Issues about a refund that the customer has got, and that the ledger counts only once they are closed.
+    pub const UNRECORDED_REFUNDS: &[IssueCode] = &[IssueCode::RefundAwaitingDetails, IssueCode::RefundNotSent];
 
     /// Issues that a response of the shop's API can end. Each poll fetches such orders again.
     pub const AWAITING_SHOP: &[IssueCode] = &[
@@ -148,22 +161,32 @@ impl IssueCode {
         IssueCode::ReopenWaiting,
     ];
 
-    /// Issues that the poll of the ERP raises and ends.
-    pub const POLLED: &[IssueCode] = &[
-        IssueCode::ShortDelivery,
-        IssueCode::CancelledAfterShipping,
+    /// Issues that the comparison with the ERP raises and ends.
+    pub const COMPARED: &[IssueCode] = &[
+        IssueCode::SaleMissing,
         IssueCode::ReopenedInErp,
-        IssueCode::ParcelNotRecorded,
+        IssueCode::CancelledAfterShipping,
+        IssueCode::DeliveryDiffers,
+        IssueCode::ShortDelivery,
+        IssueCode::ExcessDelivery,
+        IssueCode::NetSaleDiffers,
+        IssueCode::PaymentDiffers,
     ];
+
+    /// Whether the issue follows from figures: those of the ledger, or those of the ERP.
+    #[must_use]
+    pub fn follows_figures(self) -> bool {
+        use IssueCode as C;
+        matches!(self, C::PaidNotRefunded | C::PaymentDue | C::GoodsStopped | C::GoodsReturned)
+            || IssueCode::COMPARED.contains(&self)
+    }
 
     /// Whether the inbox raises and ends the issue. The others do not depend on a shop's snapshot.
     #[must_use]
     pub fn is_of_inbox(self) -> bool {
         use IssueCode as C;
-        let is_of_ledger = matches!(self, C::PaidNotRefunded | C::PaymentDue | C::GoodsStopped | C::GoodsReturned);
-        !is_of_ledger
-            && !IssueCode::POLLED.contains(&self)
-            && !matches!(self, C::ChangeRejected | C::StockUnknown | C::StockRejected)
+        !self.follows_figures()
+            && !matches!(self, C::ParcelNotRecorded | C::ChangeRejected | C::StockUnknown | C::StockRejected)
     }
 
     /// Whether the event is still pending, and is retried.
@@ -180,19 +203,21 @@ impl IssueCode {
     }
 
     /// Whether a closed issue is kept for ever, because it prevents a command: the operator has
-    /// booked the money by hand, or the id belongs to another order.
+    /// booked the money by hand, or the id belongs to another order. An accepted difference is kept
+    /// for as long as it exists.
     #[must_use]
     pub fn is_permanent(self) -> bool {
-        matches!(
-            self,
-            IssueCode::OrderIdReused
-                | IssueCode::PaymentMismatch
-                | IssueCode::PaymentNotSent
-                | IssueCode::RefundAwaitingDetails
-                | IssueCode::RefundNotSent
-                | IssueCode::RefundsUnreadable
-                | IssueCode::RefundDeleted
-        )
+        self.follows_figures()
+            || matches!(
+                self,
+                IssueCode::OrderIdReused
+                    | IssueCode::PaymentMismatch
+                    | IssueCode::PaymentNotSent
+                    | IssueCode::RefundAwaitingDetails
+                    | IssueCode::RefundNotSent
+                    | IssueCode::RefundsUnreadable
+                    | IssueCode::RefundDeleted
+            )
     }
 }
 
@@ -209,6 +234,9 @@ pub struct Params {
     /// When a payment was made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paid_at: Option<Timestamp>,
+    /// Whether a refund was made before the payment, and so moved no money.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub before_payment: bool,
     /// What the issue is about: a status, a list of changes, the id of a refund.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
@@ -328,7 +356,7 @@ impl Issue {
     /// Tells the operator what happened and what to do.
     #[must_use]
     pub fn text(&self) -> String {
-        let Params { amount, currency, value, detail, paid_at: _, changes: _, erp_reference, text } = &self.params;
+        let Params { amount, currency, value, detail, erp_reference, text, .. } = &self.params;
         if let Some(text) = text {
             return text.clone();
         }
@@ -365,7 +393,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The shop's key was revoked. Run 'shop set' to issue a new one.",
             "Enter nothing in the ERP by hand: it would arrive twice.",
         ),
-        C::EventUnreadable | C::OrderUnreadable | C::OrderIncomplete => ("", ""),
+        C::EventUnreadable | C::OrderUnreadable | C::OrderIncomplete | C::DeliveryDiffers => ("", ""),
         C::StaleSnapshot => (
             "The shop sent {value} that a newer version of the order lacks. Was its clock put back?",
             "Check the order in the shop and save it again.",
@@ -427,9 +455,14 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::GoodsStopped => {
             ("The order may not ship: {value}.", "Resume it in the shop if it is to be delivered, or cancel it.")
         }
-        C::ShortDelivery => {
-            ("The ERP has nothing left to ship, but has not shipped {value}.", "Refund that in the shop, or ship it.")
-        }
+        C::ShortDelivery => ("The ERP has not shipped {value}, and has no delivery for it.", ""),
+        C::ExcessDelivery => ("The ERP delivers {value} more than the customer is to get.", ""),
+        C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
+        C::PaymentDiffers => ("A payment in the ERP differs from the order.", ""),
+        C::SaleMissing => (
+            "The ERP does not show a sale for this order. It was deleted, or lost in a restore.",
+            "Have an administrator export the order again, or cancel it. If the sale was entered by hand, accept this.",
+        ),
         C::GoodsReturned => {
             ("The ERP has received the return {value}.", "Refund those goods in the shop, or send a replacement.")
         }
@@ -450,10 +483,9 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The shop did not change the stock of some products ({value} in all).",
             "Check these products in the shop, and that its stock management is enabled. Each round tries again.",
         ),
-        C::CancelRejected => (
-            "The order was called off, but it could not be cancelled.",
-            "Stop the goods in the ERP, or ask the customer to return them. Then reverse any invoice, and cancel the sale.",
-        ),
+        C::CancelRejected => {
+            ("The order was called off, but it could not be cancelled.", "Reverse any invoice, and cancel the sale.")
+        }
         C::RefundedButShipped => ("The order is refunded in the shop, and goods have been shipped.", STOP_THE_GOODS),
         C::RefundedExceptGiftCard => {
             ("The shop has refunded all but what a gift card paid.", "To stop the delivery, cancel the order here.")

@@ -12,6 +12,12 @@ impl IssueList {
         self.0.iter().filter(move |(issue, state)| issue.code == code && *state == State::Open).map(|(issue, _)| issue)
     }
 
+    /// Whether an issue with one of these codes is open.
+    #[must_use]
+    pub fn has_open(&self, codes: &[IssueCode]) -> bool {
+        self.0.iter().any(|(issue, state)| *state == State::Open && codes.contains(&issue.code))
+    }
+
     /// Adds or updates an issue. One that an operator has closed stays closed.
     pub fn raise(&mut self, issue: Issue) {
         match self.0.iter_mut().find(|(known, _)| known.is(&issue)) {

@@ -257,10 +257,10 @@ fn close(db: &mut Db, row: &Row, forget_at: Timestamp) -> Result<bool, DbError> 
         events::complete(db, &row.tenant_id, &row.subject, Some(forget_at))?;
     }
     // A closed issue may be kept for ever, so it must not name the customer.
-    let Params { amount, currency, paid_at, .. } = row.issue()?.params;
+    let Params { amount, currency, paid_at, before_payment, .. } = row.issue()?.params;
     let values = (
         issues::state.eq(State::Closed),
-        issues::params.eq(to_json(&Params { amount, currency, paid_at, ..Params::default() })),
+        issues::params.eq(to_json(&Params { amount, currency, paid_at, before_payment, ..Params::default() })),
         issues::summary.eq(None::<String>),
         issues::forget_at.eq((!row.code.is_permanent()).then_some(forget_at)),
     );

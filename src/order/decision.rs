@@ -7,7 +7,7 @@ use rust_decimal::Decimal;
 
 use crate::connectors::{Capabilities, MessageType};
 use crate::issues::{Issue, IssueCode, IssueList, State};
-use crate::money::Currency;
+use crate::money::{Currency, exact};
 
 /// The subject of [`IssueCode::CancelRejected`] if the cancellation was not the shop's.
 const BY_OPERATOR: &str = "operator";
@@ -160,7 +160,20 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
     let is_open =
         ledger.state == OrderState::CancelDeclined(CancelledBy::Operator) && !ledger.balance().is_refunded_in_full();
     let detail = "The ERP does not cancel it, and the shop has not been told. Done gives the cancellation up, and lets the rest ship.";
-    is_open.then(|| Issue::new(IssueCode::CancelRejected).subject(BY_OPERATOR).detail(detail))
+    is_open.then(|| cancel_rejected(detail, ledger).subject(BY_OPERATOR))
+}
+
+/// The issue of a cancellation that came too late, with what is left to do about the goods.
+#[must_use]
+pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
+    let is_all_back = ledger.returns.is_some()
+        && ledger.goods().all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
+    let goods = if is_all_back {
+        "The goods have come back."
+    } else {
+        "Stop the goods in the ERP, or ask the customer to return them."
+    };
+    Issue::new(IssueCode::CancelRejected).detail(&format!("{}. {goods}", reason.trim_end_matches('.')))
 }
 
 fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
@@ -168,7 +181,10 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     if let Some(open) = issues.open(IssueCode::PaidNotRefunded).find(|open| open.subject == UNCONFIRMED) {
         return Some(open.clone());
     }
-    let issue = about_money(IssueCode::PaidNotRefunded, ledger.refund_due()?, ledger);
+    let unrecorded = IssueCode::UNRECORDED_REFUNDS.iter().flat_map(|code| issues.open(*code));
+    let returned: Decimal = unrecorded.filter_map(|issue| exact(issue.params.amount.as_ref()?)).sum();
+    let due = ledger.refund_due().filter(|due| *due > returned)? - returned;
+    let issue = about_money(IssueCode::PaidNotRefunded, due, ledger);
     // Version 0.2 had other subjects, so an operator's decision is recognised by its amount.
     let is_decided = |(closed, state): &&(Issue, State)| {
         *state == State::Closed
@@ -183,8 +199,7 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
         return Some(issue.detail(&format!("The order was reduced after its payment. {ADVICE}")));
     }
     // While the ERP delivers a cancelled order, a refund is the wrong advice.
-    let is_delivered = |code| issues.open(code).next().is_some();
-    (!is_delivered(IssueCode::ReopenedInErp) && !is_delivered(IssueCode::CancelledAfterShipping)).then(|| {
+    (!issues.has_open(&[IssueCode::ReopenedInErp, IssueCode::CancelledAfterShipping])).then(|| {
         issue.detail(&format!("The order is cancelled. If that is a mistake, reopen it in the shop. {ADVICE}"))
     })
 }

@@ -122,7 +122,11 @@ pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
                     items: Vec::new(),
                     refunded_at: None,
                 };
-                refunds.push((None, refund));
+                if params.before_payment {
+                    ledger.adopt_unpaid_refund(refund);
+                } else {
+                    refunds.push((None, refund));
+                }
             }
             _ => {}
         }

@@ -8,8 +8,8 @@ use model::ledger::Ledger;
 use model::order::diff;
 
 use crate::connectors::{Content, MessageType, Notice, RefundNotice, ShopMessage};
-use crate::db::schema::{claims, operations, outbox};
-use crate::db::{Db, DbError};
+use crate::db::schema::{attempts, claims, operations, outbox};
+use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
@@ -76,14 +76,40 @@ pub fn was_never_exported(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -
         && states.iter().all(|state| matches!(state, State::Withdrawn | State::Rejected)))
 }
 
-/// Whether a message that changes the order's sale has yet to arrive. A dead letter about money
-/// may wait for weeks, and does not count.
-pub fn has_pending_change(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
-    use MessageType::{OrderAmended, OrderReopened, PaymentReceived, RefundCreated, RefundWithdrawn};
-    let of_sale = states(db, tenant_id, order, &[OrderReopened, OrderAmended].map(Kind::Erp))?;
-    let of_money = states(db, tenant_id, order, &[PaymentReceived, RefundCreated, RefundWithdrawn].map(Kind::Erp))?;
-    Ok(of_sale.iter().any(|state| State::open().contains(state))
-        || of_money.iter().any(|state| matches!(state, State::Waiting | State::Leased)))
+/// Where an order's messages to the ERP stood when its sale was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// All had ended.
+    Empty,
+    /// A dead letter about money is open. It may wait for weeks, and changes nothing meanwhile.
+    DeadLetter,
+    /// The sale may have been read before or during a change.
+    Pending,
+}
+
+/// The backlog of an order whose sale was requested at `read_at`.
+pub fn backlog(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, read_at: Timestamp) -> Result<Backlog, DbError> {
+    let ended_since = attempts::table
+        .filter(attempts::tenant_id.eq(outbox::tenant_id))
+        .filter(attempts::message_id.eq(outbox::message_id))
+        .filter(attempts::ended_at.gt(read_at));
+    let messages: Vec<(Kind, State)> = on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::order_id.eq(&order.order_id))
+        .filter(outbox::kind.eq_any(MessageType::TEXTS))
+        .filter(outbox::state.eq_any(State::open()).or(diesel::dsl::exists(ended_since)))
+        .select((outbox::kind, outbox::state))
+        .load(conn))?;
+    let is_pending = |(kind, state): &(Kind, State)| {
+        *state != State::DeadLetter || matches!(kind, Kind::Erp(MessageType::OrderReopened | MessageType::OrderAmended))
+    };
+    Ok(if order.updated_at > read_at || messages.iter().any(is_pending) {
+        Backlog::Pending
+    } else if messages.is_empty() {
+        Backlog::Empty
+    } else {
+        Backlog::DeadLetter
+    })
 }
 
 /// Withdraws the message of a refund that the ERP certainly does not have, so that no retry books

@@ -2,6 +2,7 @@
 //! leads to, and [`Update`] stores that.
 
 pub mod decision;
+pub mod differences;
 pub mod erase;
 pub mod history;
 pub mod ledger;
@@ -10,4 +11,4 @@ pub mod rejected;
 pub(crate) mod transition;
 mod update;
 
-pub use update::Update;
+pub use update::{Update, review};

@@ -12,7 +12,7 @@ use crate::issues::of_erp;
 use crate::outbox::{self, Cause};
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, OrderRow, Status};
-use crate::store::refund;
+use crate::store::{order_check, refund};
 
 /// An event that the model has accepted for a locked order. Nothing is written yet.
 #[derive(Debug)]
@@ -119,6 +119,7 @@ impl<'a> Update<'a> {
     pub fn save(&self, db: &mut Db, now: Timestamp) -> Result<(), DbError> {
         let ledger = self.after();
         order::save_state(db, self.tenant_id, self.row, ledger, now)?;
+        order_check::invalidate(db, self.tenant_id, &self.row.order_id, now)?;
         if !self.before.refunds.is_empty() {
             for row in refund::of_order(db, self.tenant_id, &self.row.order_id)? {
                 if let Some(RefundEntry { split, .. }) = ledger.refund(&row.refund_id) {
@@ -134,6 +135,15 @@ impl<'a> Update<'a> {
             decision::review(issues, ledger, self.erp);
         })
     }
+}
+
+/// Brings the issues of a locked order up to date after a change of one that they depend on.
+pub fn review(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(), DbError> {
+    let ledger = ledger::load(db, tenant_id, row)?;
+    let erp = connectors::capabilities(db, tenant_id)?;
+    let now = db.now()?;
+    order_check::invalidate(db, tenant_id, &row.order_id, now)?;
+    of_erp::update(db, tenant_id, row, |issues| decision::review(issues, &ledger, erp))
 }
 
 fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {

@@ -6,6 +6,7 @@ pub mod audit_log;
 pub mod connection;
 pub mod mail;
 pub mod order;
+pub mod order_check;
 pub mod payment;
 pub mod refund;
 pub mod shipment;

@@ -1,4 +1,5 @@
-//! Polls ERPs for shipments, tracking numbers, returns, and sales that their staff cancelled.
+//! Polls ERPs for shipments, tracking numbers, returns and cancellations, and compares each order
+//! with the ERP's own figures.
 //!
 //! Each sale is compared with our order by [`plan`], and each difference becomes a command or an
 //! issue. So a repeated poll has no effect, and a failed one resumes at the same page.
@@ -8,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chrono::Timelike;
+use connector::erp::changes::PAGE;
 use model::ledger::{Event, Returns};
 use model::order::id::ORDER_ID;
 use sha2::{Digest, Sha256};
@@ -24,19 +26,22 @@ use crate::db::{self, Db, DbError, Pools, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
-use crate::issues::{self, Issue, IssueCode, State, of_erp};
-use crate::order::{Update, decision, ledger, lifecycle};
+use crate::issues::{Issue, IssueCode};
+use crate::order::Update;
 use crate::problem::{Code, Problem};
 use crate::store::api_key::internal;
-use crate::store::connection::{self, Connection, Destination, poll};
-use crate::store::order::{self, OrderRow};
-use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
-use crate::store::shop::OrderKey;
+use crate::store::connection::{Connection, poll};
+use crate::store::order;
+use crate::store::order_check::{self, RECENT};
+use crate::store::shipment::{Shipment, ShipmentRow, Tracking};
+
 use crate::workers;
 
+pub mod check;
 pub mod plan;
 
-use plan::{Action, Facts};
+use check::Ours;
+use plan::Action;
 
 /// How often to check for polls that are due.
 const TICK: Duration = Duration::from_secs(1);
@@ -54,6 +59,9 @@ const MAX_PAGES: usize = 20_000;
 /// changed.
 const PAGE_TRIES: u8 = 10;
 
+/// The most orders that one poll checks although the ERP has reported no change of them.
+const MAX_DUE: i64 = 200;
+
 /// The client id of these commands, and its scopes.
 const CLIENT: &str = "erp/poll";
 const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope];
@@ -65,6 +73,8 @@ pub struct ErpPoller {
     gateways: Gateways,
     /// By tenant. Under a rate limit, a long list would never end if each poll started over.
     unfinished: Mutex<HashMap<TenantId, Progress>>,
+    /// By tenant: up to which creation time all orders are scheduled for their first check.
+    scheduled: Mutex<HashMap<TenantId, Timestamp>>,
 }
 
 /// How far a list of changed sales is read.
@@ -83,15 +93,6 @@ struct Progress {
     only_missed: bool,
 }
 
-/// What we have stored about a sale.
-struct Ours {
-    row: OrderRow,
-    shipments: Vec<ShipmentRow>,
-    facts: Facts,
-    /// Whether an earlier poll has left an open issue.
-    has_issues: bool,
-}
-
 impl ErpPoller {
     /// Issues a new API key for a tenant's polls, if theirs was revoked.
     pub fn renew_key(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
@@ -102,7 +103,13 @@ impl ErpPoller {
     #[must_use]
     pub fn new(config: &Config, pools: &Pools, service: Arc<Service>) -> ErpPoller {
         let gateways = Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private);
-        ErpPoller { pools: pools.for_background(), service, gateways, unfinished: Mutex::default() }
+        ErpPoller {
+            pools: pools.for_background(),
+            service,
+            gateways,
+            unfinished: Mutex::default(),
+            scheduled: Mutex::default(),
+        }
     }
 
     /// Polls until the future is dropped. A slow ERP holds up no other.
@@ -149,6 +156,13 @@ impl ErpPoller {
         if poll_error.is_some() && progress.after > 0 {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }
+        let poll_error = match poll_error {
+            None if connectors::reports_books(&erp) => {
+                let error = Box::pin(self.check_due(&erp, now)).await.err();
+                error.map(|error| format!("Cannot compare the orders with the ERP: {error}"))
+            }
+            other => other,
+        };
         let polled = erp.clone();
         self.pools.writes.run(move |db| poll::end(db, &polled, since, until, poll_error.as_deref())).await?;
         if since.hour() != until.hour() {
@@ -169,7 +183,9 @@ impl ErpPoller {
             let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
             progress.began = page.erp_time.map_or(progress.began, |erp_time| erp_time.min(progress.began));
             for sale in page.sales {
-                self.sync_sale(erp, &sale, read_at, progress.only_missed).await.map_err(|problem| problem.detail)?;
+                self.sync_sale(erp, &sale.reference, Some(&sale), read_at, progress.only_missed)
+                    .await
+                    .map_err(|problem| problem.detail)?;
             }
             match page.next {
                 Some(next) if next > progress.after => (progress.after, progress.failures) = (next, 0),
@@ -180,40 +196,57 @@ impl ErpPoller {
         Err("its pagination does not terminate".to_owned())
     }
 
-    /// Performs the plan for a sale that was requested at `read_at`.
+    /// Checks the orders that have changed here, have never been checked, or have their daily turn.
+    async fn check_due(&self, erp: &Connection, now: Timestamp) -> Result<(), String> {
+        let scheduled = || self.scheduled.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = scheduled().get(&erp.tenant_id).map_or(now - RECENT, |until| now.min(*until));
+        let tenant_id = erp.tenant_id.clone();
+        let find_due = move |db: &mut Db| {
+            // More than one poll checks, so that the queue is empty only when the first pass has ended.
+            let until = order_check::schedule_unchecked(db, &tenant_id, since, 2 * MAX_DUE)?;
+            let now = db.now()?;
+            Ok((until, order_check::due(db, &tenant_id, now, MAX_DUE)?))
+        };
+        let (until, due) = self.pools.writes.run(find_due).await.map_err(|error: DbError| error.to_string())?;
+        scheduled().insert(erp.tenant_id.clone(), until.unwrap_or(now).min(now - OVERLAP));
+        let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
+        for references in due.chunks(PAGE) {
+            let read_at = self.pools.reads.run(Db::now).await.map_err(|error| error.to_string())?;
+            let sales = gateway.sales(references).await.map_err(|failure| failure.to_string())?;
+            for reference in references {
+                let sale = sales.iter().find(|sale| sale.reference == *reference);
+                self.sync_sale(erp, reference, sale, read_at, true).await.map_err(|problem| problem.detail)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Performs the plan for a sale that was requested at `read_at`, and that the ERP may not show.
     async fn sync_sale(
         &self,
         erp: &Connection,
-        sale: &ChangedSale,
+        reference: &str,
+        sale: Option<&ChangedSale>,
         read_at: Timestamp,
         only_missed: bool,
     ) -> Result<(), Problem> {
-        let tenant_id = erp.tenant_id.clone();
-        let reference = sale.reference.clone();
-        let ours = self.pools.reads.run(move |db| load(db, &tenant_id, &reference, read_at)).await;
+        let connection = erp.clone();
+        let reference = reference.to_owned();
+        let load = move |db: &mut Db| Ok(Ours::load(db, &connection, &reference, read_at)?.map(Box::new));
+        let ours = self.pools.reads.run(load).await.map_err(|error: DbError| error.problem(""))?;
         // Sales that match no order are reported by `erp reconcile`.
-        let Some(ours) = ours.map_err(|error| error.problem(""))? else { return Ok(()) };
+        let Some(ours) = ours else { return Ok(()) };
+        let actions = sale.map(|sale| plan::plan(sale, &ours.facts)).unwrap_or_default();
+        let comparison = if sale.is_some() { plan::comparison(&actions).cloned() } else { ours.without_sale(erp) };
         let mut raised = Vec::new();
-        for action in plan::plan(sale, &ours.facts) {
+        for action in actions {
             raised.extend(Box::pin(self.perform(erp, &ours, action, only_missed)).await?);
         }
-        let replaced = if ours.facts.is_current && ours.has_issues { IssueCode::POLLED } else { &[] };
-        if raised.is_empty() && replaced.is_empty() {
+        if raised.is_empty() && ours.is_known(comparison.as_ref()) {
             return Ok(());
         }
-        let tenant_id = erp.tenant_id.clone();
-        let order_id = ours.row.order_id;
-        let store = move |db: &mut Db| {
-            db.transaction(db::LOCK_WAIT, |db| {
-                let Some(order) = order::lock(db, &tenant_id, &order_id)? else { return Ok(()) };
-                let ledger = ledger::load(db, &tenant_id, &order)?;
-                let erp = connectors::capabilities(db, &tenant_id)?;
-                of_erp::update(db, &tenant_id, &order, |issues| {
-                    issues.replace(replaced, raised);
-                    decision::review(issues, &ledger, erp);
-                })
-            })
-        };
+        let connection = erp.clone();
+        let store = move |db: &mut Db| ours.store(db, &connection, raised, comparison);
         self.pools.writes.run(store).await.map_err(|error| error.problem(""))
     }
 
@@ -235,6 +268,7 @@ impl ErpPoller {
         let (number, rejection) = match action {
             Action::Raise(issue) if issue.subject.is_empty() => return Ok(Some(issue.subject(&life))),
             Action::Raise(issue) => return Ok(Some(issue)),
+            Action::Compare(_) => return Ok(None),
             Action::Cancel => {
                 self.submit::<CancelledAtErp>(erp, &format!("{order_id}:cancelled{life}"), of_order).await?;
                 return Ok(None);
@@ -324,26 +358,6 @@ impl ErpPoller {
         // After a duplicate, another process has recorded the parcel.
         Ok(rejection.filter(|rejection| rejection.code != Code::DuplicateShipment).map(|rejection| rejection.detail))
     }
-}
-
-fn load(db: &mut Db, tenant_id: &TenantId, reference: &str, read_at: Timestamp) -> Result<Option<Ours>, DbError> {
-    db.snapshot(|db| {
-        let Some(row) = order::by_reference(db, tenant_id, reference)? else { return Ok(None) };
-        let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;
-
-        let erp = connection::find(db, tenant_id, Destination::Erp)?;
-        let facts = Facts {
-            mappings: erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default(),
-            order_id: row.order_id.clone(),
-            ledger: ledger::load(db, tenant_id, &row)?,
-            erased: row.erased_at.is_some(),
-            is_current: row.updated_at <= read_at && !lifecycle::has_pending_change(db, tenant_id, &row)?,
-        };
-        let issues = issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
-        let has_issues =
-            issues.iter().any(|(issue, state)| *state == State::Open && IssueCode::POLLED.contains(&issue.code));
-        Ok(Some(Ours { row, shipments, facts, has_issues }))
-    })
 }
 
 fn with_body(body: &impl ToString) -> CommandRequest {

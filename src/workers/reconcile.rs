@@ -17,6 +17,7 @@ use crate::id::{OrderId, TenantId};
 use crate::order::ledger;
 use crate::store::order::Status;
 
+mod books;
 mod compare;
 mod local;
 pub mod reexport;
@@ -227,6 +228,7 @@ impl Reconciler {
             };
             summary.extra = summary.extra.or(Some(0));
             let page_references: Vec<String> = orders.iter().map(|listed| listed.reference.clone()).collect();
+            let books = Box::pin(self.compare_books(&page_references)).await?;
             let known = self.with_db(move |db, tenant, _| local::of_references(db, tenant, &page_references)).await?;
             for listed in orders {
                 // An order may appear twice if the ERP's data changes between pages.
@@ -239,7 +241,11 @@ impl Reconciler {
                         on_event(Event::Found(extra(listed)));
                     }
                     Some(order) => {
-                        if let Comparison::Different(detail) = compare::listed(order, &listed) {
+                        let comparison = match &books {
+                            Some(books) => compare::with_books(order, &listed, books.get(&listed.reference).cloned()),
+                            None => compare::listed(order, &listed),
+                        };
+                        if let Comparison::Different(detail) = comparison {
                             let result = OrderResult {
                                 comparison: Comparison::Different(detail),
                                 erp_reference: listed.erp_reference,

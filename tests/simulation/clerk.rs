@@ -1,22 +1,27 @@
 //! A clerk who does what each issue advises. Only work that the service cannot see is followed by
 //! closing the issue; the others must end by themselves.
 
-use model::ledger::{Event, Stop};
+use model::ledger::{Difference, DifferenceKind, Event, Stop};
 use order_service::issues::{Issue, IssueCode, State};
+use order_service::order::differences::{self, Advice};
 use order_service::order::ledger::count_booked_by_hand;
 
-use crate::erp::whole;
+use crate::erp::{Edits, whole};
 use crate::generator::{PRODUCTS, Webhook};
 use crate::in_memory::read;
-use crate::shop::Status;
+use crate::shop::{NAMES, PRICES, Status};
 use crate::world::World;
 
-pub fn follow_advice(world: &mut World) {
+pub fn follow_advice(world: &mut World, prefers_shop: bool) {
     for _ in 0..30 {
         // What is to be entered by hand comes first, because the other figures depend on it.
         let open = world.service.open_issues();
         let Some(issue) = open.into_iter().min_by_key(|issue| !is_by_hand(issue.code)).cloned() else { return };
-        follow(world, &issue);
+        match advised(world, issue.code) {
+            Some((advice, difference)) if prefers_shop && mend_shop(world, advice, &difference) => {}
+            Some((advice, difference)) => mend_erp(world, advice, &difference),
+            None => follow(world, &issue),
+        }
         world.service.recheck(&world.shop);
         world.settle();
     }
@@ -42,7 +47,11 @@ fn follow(world: &mut World, issue: &Issue) {
         IssueCode::GoodsStopped | IssueCode::ReopenWaiting => {
             world.in_shop(Webhook::Once, |shop, _| shop.status = Status::Cancelled);
         }
-        IssueCode::GoodsReturned | IssueCode::ShortDelivery => {
+        IssueCode::ReopenedInErp => {
+            let sale = world.sale.as_mut().unwrap();
+            sale.is_cancelled = true;
+        }
+        IssueCode::GoodsReturned => {
             let sale = world.sale.as_mut().unwrap();
             sale.ship(sale.missing());
         }
@@ -53,6 +62,66 @@ fn follow(world: &mut World, issue: &Issue) {
             sale.is_cancelled = true;
         }
         _ => {}
+    }
+}
+
+/// The computed advice of an issue, and the difference that it is about.
+fn advised(world: &World, code: IssueCode) -> Option<(Advice, Difference)> {
+    let kinds: &[DifferenceKind] = match code {
+        IssueCode::DeliveryDiffers => &[DifferenceKind::NotStopped, DifferenceKind::NotReleased],
+        IssueCode::ShortDelivery => &[DifferenceKind::Shortfall],
+        IssueCode::ExcessDelivery => &[DifferenceKind::Excess],
+        IssueCode::NetSaleDiffers => &[DifferenceKind::NetSale],
+        _ => return None,
+    };
+    let comparison = world.service.comparison.as_ref()?;
+    let difference = comparison.differences.iter().find(|difference| kinds.contains(&difference.kind))?;
+    Some((differences::advice(difference, comparison, &world.service.ledger)?, difference.clone()))
+}
+
+/// Returns whether the advice can be followed in the shop.
+fn mend_shop(world: &mut World, advice: Advice, difference: &Difference) -> bool {
+    let gap = whole(difference.gap());
+    let product = NAMES.iter().position(|name| difference.name.as_deref() == Some(name));
+    let before = world.shop.modified_at;
+    world.in_shop(Webhook::Once, |shop, tick| match (advice, product) {
+        (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
+        (Advice::ShipOrStrike | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
+        (Advice::RefundOrCancelCredit, _) => shop.refund(-gap, None, tick),
+        _ => {}
+    });
+    world.shop.modified_at != before
+}
+
+fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
+    let sale = world.sale.as_mut().unwrap();
+    match advice {
+        Advice::ConfirmPayment => world.in_shop(Webhook::Once, |shop, tick| {
+            shop.reopen();
+            shop.pay(tick);
+        }),
+        Advice::StopDelivery => sale.is_stopped = true,
+        Advice::ReleaseDelivery => sale.is_stopped = false,
+        Advice::ShipOrRefund | Advice::ShipOrStrike => {
+            sale.restore_goods();
+            sale.ship(sale.missing());
+        }
+        Advice::TakeBackOrAdd => match NAMES.iter().position(|name| difference.name.as_deref() == Some(name)) {
+            Some(product) if sale.open[product] > 0 => sale.open[product] -= 1,
+            Some(product) => sale.returned[product] += whole(difference.gap()),
+            None => sale.edits.has_added_line = false,
+        },
+        Advice::ReverseInvoice => sale.reverse_postings(),
+        Advice::RefundOrCancelCredit => {
+            sale.edits.credit = 0;
+            sale.reverse_postings();
+        }
+        Advice::AddCredit => sale.edits.credit += whole(difference.gap()),
+        Advice::UndoChange => {
+            sale.edits = Edits { dropped: sale.edits.dropped, ..Edits::default() };
+            sale.reverse_postings();
+        }
+        Advice::RestorePayment | Advice::MovePayment => unreachable!("this ERP books no payments"),
     }
 }
 
@@ -84,5 +153,5 @@ fn enter_by_hand(world: &mut World, issue: &Issue) {
     sale.reverse_postings();
     sale.is_stopped &= service.ledger.awaits_payment || (service.erp.amends && service.ledger.stop().is_some());
     sale.is_stopped |= service.ledger.balance().is_refunded_in_full();
-    let _ = sale.follow(&service.ledger);
+    sale.follow(&service.ledger);
 }

@@ -30,6 +30,8 @@ pub struct Setup {
     pub erp_amends: bool,
     /// Whether a clerk follows the desk's advice at the end.
     pub has_clerk: bool,
+    /// Where the advice offers both, whether the clerk changes the shop and not the ERP.
+    pub prefers_shop: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +57,29 @@ pub enum Event {
     Return(Product),
     /// Posts the invoice and the credit notes.
     Invoice,
+    /// Only in an ERP whose books the service can read.
+    EditInErp(ErpEdit),
+}
+
+/// What the ERP's staff change on their own.
+#[derive(Clone, Copy, Debug)]
+pub enum ErpEdit {
+    /// Lowers the price of the shipping, before it is invoiced.
+    Discount,
+    /// Adds a product that the order does not have.
+    AddLine,
+    /// Takes an unshipped piece off the sale.
+    Strike(Product),
+    /// Cancels the open delivery, and leaves the sale as it is.
+    DropDelivery,
+    /// Ships the open delivery with one piece too many.
+    ShipExtra(Product),
+    /// Writes a credit note of this amount for the invoice.
+    Credit(i64),
+    /// Deletes the newest credit note, if it is a draft.
+    DeleteCreditNote,
+    /// Confirms a sale that is held or cancelled.
+    Confirm,
 }
 
 /// What becomes of the snapshot that an event causes.
@@ -89,6 +114,7 @@ impl Sequence {
             ordered: [rng.i64(1..=3), rng.i64(0..=2)],
             erp_amends: rng.u8(..4) > 0,
             has_clerk: rng.bool(),
+            prefers_shop: rng.bool(),
         };
         Sequence { setup, steps: (0..rng.usize(1..=MAX_EVENTS)).map(|_| step(rng)).collect() }
     }
@@ -115,7 +141,7 @@ fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
 
 fn step(rng: &mut Rng) -> Step {
     let product = pick(rng, &PRODUCTS);
-    let event = match rng.u8(..28) {
+    let event = match rng.u8(..33) {
         0..=1 => Event::Pay,
         2..=6 => Event::Edit(product, pick(rng, &[-2, -1, -1, 1, 2])),
         7 => Event::ChangeAddress,
@@ -130,10 +156,24 @@ fn step(rng: &mut Rng) -> Step {
         21..=22 => Event::ShipPiece(product),
         23..=24 => Event::ShipAll,
         25..=26 => Event::Return(product),
-        _ => Event::Invoice,
+        27..=28 => Event::Invoice,
+        _ => Event::EditInErp(erp_edit(rng, product)),
     };
     let webhook = if rng.bool() { Webhook::Once } else { pick(rng, &[Webhook::Twice, Webhook::Late, Webhook::Lost]) };
     Step { event, webhook, erp_lags: rng.u8(..4) == 0 }
+}
+
+fn erp_edit(rng: &mut Rng, product: Product) -> ErpEdit {
+    match rng.u8(..8) {
+        0 => ErpEdit::Discount,
+        1 => ErpEdit::AddLine,
+        2 => ErpEdit::Strike(product),
+        3 => ErpEdit::DropDelivery,
+        4 => ErpEdit::ShipExtra(product),
+        5 => ErpEdit::Credit(pick(rng, &[3, 10])),
+        6 => ErpEdit::DeleteCreditNote,
+        _ => ErpEdit::Confirm,
+    }
 }
 
 impl fmt::Display for Sequence {

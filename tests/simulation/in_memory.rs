@@ -7,17 +7,18 @@ use connector::erp::mapping::Mappings;
 use connector::erp::{Capabilities, MessageType};
 use connector::shop::{Snapshot, Stage};
 use model::body::Body;
-use model::ledger::{CancelledBy, Event, Ledger, OrderState, Rejection, StateEvent};
+use model::ledger::{CancelledBy, Comparison, Event, Ledger, OrderState, Rejection, StateEvent};
 use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueList, State};
 use order_service::order::decision::{self, Decision};
+use order_service::order::differences;
 use order_service::problem::Code;
 use order_service::workers::erp_sync::plan as erp_plan;
 use order_service::workers::inbox::plan::{self, Action, EventFacts, EventKind, Facts, OurOrder, ShopFacts, Step};
 use rust_decimal::Decimal;
 
-use crate::erp::{Rejected, Sale};
+use crate::erp::Sale;
 use crate::shop::Shop;
 
 pub fn read<T: Body>(text: &str) -> T {
@@ -38,6 +39,7 @@ pub enum Bug {
 pub struct Service {
     pub ledger: Ledger,
     pub issues: IssueList,
+    pub comparison: Option<Comparison>,
     /// The last snapshot that was applied.
     pub snapshot: Snapshot,
     /// The messages to the ERP, each with the ledger from which it was written.
@@ -62,6 +64,7 @@ impl Service {
         let mut service = Service {
             ledger: Ledger::new(snapshot.order.clone().unwrap()),
             issues: IssueList::default(),
+            comparison: None,
             snapshot,
             outbox: Vec::new(),
             announces_cancellation: false,
@@ -200,6 +203,7 @@ impl Service {
                 self.issues.raise(issue);
             }
         }
+        self.review();
     }
 
     fn our_order(&self) -> OurOrder {
@@ -280,18 +284,12 @@ impl Service {
             }
             MessageType::PaymentReceived if !queued.releases_hold => return,
             MessageType::PaymentReceived => sale.is_stopped = false,
-            MessageType::RefundCreated => sale.credit(self.as_sent(&queued.ledger).refunds.last().unwrap()),
+            MessageType::RefundCreated => sale.refund(self.as_sent(&queued.ledger).refunds.last().unwrap()),
             _ => {}
         }
         if self.erp.amends {
             sale.is_stopped = self.ledger.stop().is_some();
-            match sale.follow(&self.as_sent(&self.ledger)) {
-                Ok(()) if message == MessageType::OrderAmended => decision::on_amended(&mut self.issues),
-                Ok(()) => {}
-                Err(Rejected) => {
-                    self.issues.raise(Issue::new(IssueCode::ChangeRejected).subject(&self.version.to_string()));
-                }
-            }
+            sale.follow(&self.as_sent(&self.ledger));
         }
     }
 
@@ -310,9 +308,9 @@ impl Service {
             mappings: Mappings::default(),
             erased: false,
             is_current: self.outbox.is_empty(),
+            payments: Vec::new(),
         };
-        let mut raised = Vec::new();
-        for action in erp_plan::plan(&sale.report(), &facts) {
+        for action in erp_plan::plan(&sale.report(self.erp.amends), &facts) {
             let event = match action {
                 erp_plan::Action::Ship(shipment) => {
                     self.shipped_at.get_or_insert(self.now);
@@ -322,15 +320,20 @@ impl Service {
                 erp_plan::Action::Fulfil => Event::Fulfilled,
                 erp_plan::Action::Cancel => Event::State(StateEvent::CancelledInErp),
                 erp_plan::Action::Track(..) => unreachable!("parcels have no tracking numbers"),
-                erp_plan::Action::Raise(issue) => {
-                    raised.push(issue);
+                erp_plan::Action::Raise(_) => unreachable!("every parcel is recorded"),
+                erp_plan::Action::Compare(comparison) => {
+                    differences::review(&mut self.issues, &comparison, &self.ledger, self.erp, false);
+                    self.comparison = Some(*comparison);
                     continue;
                 }
             };
             self.apply(&event).unwrap();
         }
-        self.issues.replace(if facts.is_current { IssueCode::POLLED } else { &[] }, raised);
         self.review();
+    }
+
+    pub fn differs(&self) -> bool {
+        self.comparison.as_ref().is_some_and(|comparison| !comparison.differences.is_empty())
     }
 
     pub fn open_issues(&self) -> Vec<&Issue> {

@@ -18,7 +18,7 @@ use std::num::NonZero;
 use std::ops::Range;
 use std::thread;
 
-use generator::{Event, Sequence, Step, Webhook};
+use generator::{Event, Sequence, Setup, Step, Webhook};
 use in_memory::Bug;
 use oracle::Difference::TooFewGoods;
 use oracle::Violation;
@@ -29,20 +29,22 @@ fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>)
     for step in &sequence.steps {
         world.play(*step);
     }
-    let mut verdict = judge(&mut world, sequence.setup.has_clerk);
-    // A delivery that lacks goods is reported when it has left.
-    if let Err(Violation::Silence(TooFewGoods) | Violation::AdviceFails(TooFewGoods)) = verdict {
+    let mut verdict = judge(&mut world, sequence.setup);
+    // An ERP without readable books shows that a delivery lacks goods only when it has left.
+    if !sequence.setup.erp_amends
+        && let Err(Violation::Silence(TooFewGoods) | Violation::AdviceFails(TooFewGoods)) = verdict
+    {
         world.play(Step { event: Event::ShipAll, webhook: Webhook::Once, erp_lags: false });
-        verdict = judge(&mut world, sequence.setup.has_clerk);
+        verdict = judge(&mut world, sequence.setup);
     }
     (world, verdict)
 }
 
-fn judge(world: &mut World, has_clerk: bool) -> Result<(), Violation> {
+fn judge(world: &mut World, setup: Setup) -> Result<(), Violation> {
     world.settle();
     oracle::check_issues(world)?;
-    if has_clerk {
-        clerk::follow_advice(world);
+    if setup.has_clerk {
+        clerk::follow_advice(world, setup.prefers_shop);
         oracle::check_agreement(world)?;
     }
     Ok(())

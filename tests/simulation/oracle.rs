@@ -9,8 +9,15 @@ use crate::shop::{Shop, Status, price};
 use crate::world::World;
 
 /// The issues that claim a difference in money or goods.
-const ABOUT_THE_BALANCE: [IssueCode; 4] =
-    [IssueCode::PaidNotRefunded, IssueCode::PaymentDue, IssueCode::GoodsReturned, IssueCode::ShortDelivery];
+const ABOUT_THE_BALANCE: [IssueCode; 7] = [
+    IssueCode::DeliveryDiffers,
+    IssueCode::ExcessDelivery,
+    IssueCode::NetSaleDiffers,
+    IssueCode::PaidNotRefunded,
+    IssueCode::PaymentDue,
+    IssueCode::GoodsReturned,
+    IssueCode::ShortDelivery,
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Difference {
@@ -43,7 +50,7 @@ fn difference(shop: &Shop, sale: Option<&Sale>) -> Option<Difference> {
     let Some(sale) = sale.filter(|sale| !sale.is_cancelled) else {
         let keeps_goods = sale.is_some_and(|sale| PRODUCTS.iter().any(|&product| sale.kept(product) > 0));
         return first([
-            (shop.cash != 0, Difference::Money),
+            (shop.cash != 0 || sale.is_some_and(|sale| sale.net() != 0), Difference::Money),
             (shop.is_active() && price_paid > 0, Difference::Status),
             (keeps_goods && shop.refunds.is_empty(), Difference::TooManyGoods),
         ]);
@@ -71,6 +78,8 @@ fn difference(shop: &Shop, sale: Option<&Sale>) -> Option<Difference> {
         (PRODUCTS.iter().any(|&product| goods[product] < least(product)), Difference::TooFewGoods),
         (PRODUCTS.iter().any(|&product| goods[product] > most(product)), Difference::TooManyGoods),
         (waits && is_leaving, Difference::TooManyGoods),
+        (sale.edits.has_added_line, Difference::TooManyGoods),
+        (shop.awaits_transfer() && PRODUCTS.iter().any(|&product| sale.kept(product) > 0), Difference::TooManyGoods),
     ])
 }
 

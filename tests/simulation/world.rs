@@ -72,6 +72,7 @@ impl World {
             }
             (Event::Return(product), Some(sale)) => sale.returned[product] += sale.kept(product).min(1),
             (Event::Invoice, Some(sale)) => sale.invoice(),
+            (Event::EditInErp(edit), Some(sale)) if self.service.erp.amends => sale.edit_by_staff(edit),
             _ => {}
         }
     }
@@ -141,6 +142,10 @@ impl World {
     pub fn settle(&mut self) {
         self.poll_shop();
         self.run_workers();
+        // An order that differs is checked again, although nothing has changed.
+        if let Some(sale) = self.sale.as_ref().filter(|_| self.service.differs()) {
+            self.service.poll(sale);
+        }
     }
 }
 

@@ -56,6 +56,12 @@ pub trait Driver: Send + Sync {
         false
     }
 
+    /// Whether polled sales have their [books](ChangedSale::books), and the gateway implements
+    /// [`Gateway::sales`]. The orders of any other ERP are not checked.
+    fn reports_books(&self) -> bool {
+        false
+    }
+
     /// Whether the gateway applies [`mapping`]s, and implements [`Gateway::candidates`].
     fn has_mappings(&self) -> bool {
         false
@@ -176,11 +182,18 @@ pub trait Gateway: Send + Sync {
         Ok(Listing::CannotList)
     }
 
-    /// Lists one page of our sales whose state or deliveries changed from `since` on. `after` is 0,
+    /// Lists one page of our sales whose state, deliveries or books changed from `since` on. `after` is 0,
     /// or [`Changes::next`] of the previous page.
     async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
         let _ = (since, after);
         Ok(Changes::default())
+    }
+
+    /// Reads our sales with up to [`PAGE`](changes::PAGE) references, changed or not. A sale is left
+    /// out only if the ERP does not show it.
+    async fn sales(&self, references: &[String]) -> Result<Vec<ChangedSale>, Failure> {
+        let _ = references;
+        Err(Failure::Misconfigured("this kind of ERP does not report its books".to_owned()))
     }
 
     /// Reads the stock figures of all products. Once an order is delivered, they must count it.

@@ -93,6 +93,7 @@ fn changed_sale(sale: &Json, tenant: &str, line_names: &Json, units: &Units) -> 
             .collect(),
         returns: returns.iter().filter_map(|picking| picking.text("name")).map(str::to_owned).collect(),
         parcels,
+        ..ChangedSale::default()
     }
 }
 
@@ -136,6 +137,7 @@ fn sold_line(line: &Json, parcels: &[Parcel], returns: &[i64], units: &Units) ->
         returned: done.clone().filter(|(picking, _)| !is_kit && returns.contains(picking)).map(|(_, qty)| qty).sum(),
         moves: done.filter(|(picking, _)| parcels.iter().any(|parcel| parcel.id == *picking)).collect(),
         kits_delivered: is_kit.then(|| quantity(line, "qty_delivered").unwrap_or_default()),
+        ..SoldLine::default()
     })
 }
 

@@ -77,6 +77,7 @@ fn changed_sale(sale: &Json) -> Option<ChangedSale> {
             .filter(|one| SHIPPED_STATES.contains(&state(one)))
             .filter_map(parcel)
             .collect(),
+        ..ChangedSale::default()
     })
 }
 

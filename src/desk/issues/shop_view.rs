@@ -167,7 +167,13 @@ fn topic(code: IssueCode) -> &'static str {
         | C::RefundMissing
         | C::RefundDeleted
         | C::PaidNotRefunded => "A refund needs attention",
-        C::ShortDelivery | C::GoodsReturned | C::GoodsStopped | C::ParcelNotRecorded => "A delivery needs attention",
+        C::SaleMissing | C::NetSaleDiffers | C::PaymentDiffers => "The books differ",
+        C::DeliveryDiffers
+        | C::ExcessDelivery
+        | C::ShortDelivery
+        | C::GoodsReturned
+        | C::GoodsStopped
+        | C::ParcelNotRecorded => "A delivery needs attention",
         C::StockUnknown | C::StockRejected => "Some stock is not synced",
     }
 }

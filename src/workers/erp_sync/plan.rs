@@ -1,11 +1,13 @@
 //! Decides what the state of a sale in the ERP leads to: the counterpart of the inbox's `plan`. No
 //! I/O and no clock.
 //!
-//! The ERP decides when an order is finished. Quantities only fill the shipments' items, and reveal
-//! a short delivery.
+//! The ERP decides when an order is finished. Quantities fill the shipments' items, and are
+//! compared with the order's.
 
 use connector::erp::changes::{Parcel, SoldLine};
-use model::ledger::{Goods, Ledger, OrderState, Returns};
+use model::ledger::{
+    ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns, StateEvent,
+};
 use model::order::OrderLine;
 use rust_decimal::Decimal;
 
@@ -34,6 +36,19 @@ pub struct Facts {
     /// Whether the sale was read after our last change of it had arrived. If not, only its parcels
     /// are reliable, and the next poll decides the rest.
     pub is_current: bool,
+    /// The order's payments.
+    pub payments: Vec<OurPayment>,
+}
+
+/// A payment of the order.
+#[derive(Clone, Debug)]
+pub struct OurPayment {
+    /// Its reference, or else its id.
+    pub name: String,
+    /// What was paid.
+    pub amount: Decimal,
+    /// Whether the ERP has had it as a booking. Others may be notes, or booked by hand.
+    pub was_booked: bool,
 }
 
 /// Something to do about an order.
@@ -51,6 +66,8 @@ pub enum Action {
     Cancel,
     /// The order has this issue.
     Raise(Issue),
+    /// After the other actions, this is how order and sale compare.
+    Compare(Box<Comparison>),
 }
 
 /// Returns what has to be done about an order, in order.
@@ -65,37 +82,72 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
     if ledger.returns != facts.ledger.returns {
         actions.extend(ledger.returns.clone().map(Action::Return));
     }
-    if !facts.is_current {
+    // An open export or cancellation finds the sale by itself.
+    if !facts.is_current || !(ledger.state.is_in_erp() || ledger.state.is_cancelled()) {
         return actions;
     }
-    // The shop has then settled everything with the customer.
-    let is_refunded = ledger.balance().is_refunded_in_full();
-    let has_parcels = !sale.parcels.is_empty();
+    let theirs = erp_sale(sale, &lines, facts);
+    if sale.cancelled
+        && !theirs.customer_has_goods
+        && let Ok(cancelled) = ledger.apply(&Event::State(StateEvent::CancelledInErp))
+    {
+        ledger = cancelled;
+        actions.push(Action::Cancel);
+    }
+    let comparison = ledger.compare(&theirs);
+    let is_delivered = sale.is_finished && !sale.cancelled && (!sale.parcels.is_empty() || !is_short(&comparison));
+    // After a full refund the shop has settled everything with the customer.
+    if is_delivered && !is_finish_recorded && ledger.state.is_in_erp() && !ledger.balance().is_refunded_in_full() {
+        actions.push(Action::Fulfil);
+    }
+    actions.push(Action::Compare(Box::new(comparison)));
+    actions
+}
+
+/// The comparison of a plan, if the order was ready for one.
+#[must_use]
+pub fn comparison(actions: &[Action]) -> Option<&Comparison> {
+    actions.iter().find_map(|action| if let Action::Compare(comparison) = action { Some(&**comparison) } else { None })
+}
+
+fn is_short(comparison: &Comparison) -> bool {
+    comparison.differences.iter().any(|difference| difference.kind == DifferenceKind::Shortfall)
+}
+
+/// The sale in terms of the order's lines and payments.
+fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSale<'a> {
+    let goods = |&(line, sold): &Line<'a>| {
+        let goods = sold.map(|sold| sold.goods(Some(line))).unwrap_or_default();
+        let has_no_delivery = sale.is_finished || (sold.is_none() && sale.books.is_some());
+        (line, ErpGoods { open: goods.open.or(has_no_delivery.then_some(Decimal::ZERO)), ..goods })
+    };
+    let is_ordered = |sold: &SoldLine| {
+        lines.iter().any(|(_, matched)| matched.is_some_and(|matched| matched.id == sold.id))
+            || sold.line_id.as_ref().is_some_and(|line_id| facts.ledger.order.line(line_id).is_some())
+    };
+    let others = sale.lines.iter().filter(|sold| !sold.is_service && !sold.is_free && !is_ordered(sold));
+    let others = others.map(|sold| (sold.name.clone().or(sold.sku.clone()).unwrap_or_default(), sold.goods(None)));
+    let payment = |ours: &OurPayment| {
+        let booked = sale.payments.as_ref()?.iter().find(|booked| booked.name == ours.name);
+        (booked.is_some() || ours.was_booked).then(|| ComparedPayment {
+            name: ours.name.clone(),
+            shop: ours.amount,
+            erp: booked.map_or(Decimal::ZERO, |booked| booked.amount),
+            same_customer: booked.is_none_or(|booked| booked.same_customer),
+        })
+    };
     let is_all_back =
         !sale.returns.is_empty() && lines.iter().all(|(line, sold)| sold.is_none_or(|sold| sold.kept(line).is_zero()));
-    let customer_has_goods = has_parcels && !is_all_back;
-    let raise = |code| Action::Raise(Issue::new(code));
-    match (ledger.state, sale.cancelled) {
-        (OrderState::Confirmed | OrderState::CancelDeclined(_), true) if !customer_has_goods => {
-            actions.push(Action::Cancel);
-        }
-        (OrderState::Confirmed | OrderState::CancelDeclined(_) | OrderState::Cancelled(_), true) => {
-            actions.extend((customer_has_goods && !is_refunded).then(|| raise(IssueCode::CancelledAfterShipping)));
-        }
-        (OrderState::Cancelled(_), false) => actions.push(raise(IssueCode::ReopenedInErp)),
-        (OrderState::Confirmed | OrderState::CancelDeclined(_), false) if sale.is_finished && !is_refunded => {
-            let missing = missing(&lines, &ledger);
-            if !is_finish_recorded && (has_parcels || missing.is_empty()) {
-                actions.push(Action::Fulfil);
-            }
-            if !missing.is_empty() {
-                actions.push(Action::Raise(Issue::new(IssueCode::ShortDelivery).value(&missing.join(", "))));
-            }
-        }
-        // Goods are still to leave. Or our own export or cancellation is open, and finds the sale.
-        _ => {}
+    ErpSale {
+        is_cancelled: sale.cancelled,
+        is_finished: sale.is_finished,
+        customer_has_goods: !sale.parcels.is_empty() && !is_all_back,
+        dispatch: sale.dispatch,
+        lines: lines.iter().filter(|line| !is_service(line)).map(goods).collect(),
+        other_lines: others.filter(|(_, goods)| !goods.shipped.is_zero() || goods.open > Some(Decimal::ZERO)).collect(),
+        books: sale.books.clone(),
+        payments: facts.payments.iter().filter_map(payment).collect(),
     }
-    actions
 }
 
 /// What the customer no longer has of the recorded shipments.
@@ -115,20 +167,6 @@ fn is_service((_, sold): &Line<'_>) -> bool {
     sold.is_some_and(|sold| sold.is_service)
 }
 
-/// Describes the goods that are neither shipped nor refunded.
-fn missing(lines: &[Line<'_>], ledger: &Ledger) -> Vec<String> {
-    let describe = |(line, sold): &Line<'_>| {
-        // Shipments do not list a line without an id, nor more than was ordered at the time.
-        let recorded = ledger.goods_of(line);
-        let at_least =
-            |sold: &SoldLine| if line.line_id.is_some() { sold.kept(line) } else { sold.shipped(None, line) };
-        let qty = Goods { shipped: recorded.shipped.max(sold.map(at_least).unwrap_or_default()), ..recorded }.open();
-        let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or_default();
-        (qty > Decimal::ZERO).then(|| format!("{} of '{name}'", qty.normalize()))
-    };
-    lines.iter().filter(|line| !is_service(line)).filter_map(describe).collect()
-}
-
 /// Every parcel becomes a shipment, whether or not it contains anything that is still open.
 fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut Ledger) -> Vec<Action> {
     let mut parcels: Vec<&Parcel> = sale.parcels.iter().collect();
@@ -136,7 +174,8 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut
     let mut actions = Vec::new();
     let mut left_out = Vec::new();
     // A sale that has yet to get more goods from us only looks finished.
-    let is_finished = sale.is_finished && (facts.is_current || missing(lines, ledger).is_empty());
+    let is_finished =
+        sale.is_finished && (facts.is_current || !is_short(&ledger.compare(&erp_sale(sale, lines, facts))));
     for (index, parcel) in parcels.iter().enumerate() {
         let (parts, later) = (parcel.shipments(), &parcels[index + 1..]);
         let count = parts.len();

@@ -24,6 +24,7 @@ use crate::commands::withdraw_refund::WithdrawRefund;
 use crate::commands::{Command, CommandRequest};
 use crate::connectors;
 use crate::db::{self, Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
 use crate::issues::{self, Issue, IssueCode, State};
@@ -336,6 +337,7 @@ impl Job<'_> {
         self.inbox
             .write(self.shop, move |db, shop| {
                 let stored = db.transaction(db::LOCK_WAIT, |db| {
+                    let reviewed = lock_for_review(db, &key.tenant_id, &facts, &raised)?;
                     let now = db.now()?;
                     let is_next = events::first_pending(db, &key)?.as_ref() == Some(&event.event_id);
                     let keep_until = is_kept.then_some(now + ttl);
@@ -343,6 +345,9 @@ impl Job<'_> {
                         return Ok(None);
                     }
                     issues::replace(db, &event, &raised, &facts.current.summary, facts.ours.is_some(), facts.now)?;
+                    if let Some(order) = &reviewed {
+                        crate::order::review(db, &key.tenant_id, order)?;
+                    }
                     let stored = issues::of_order(db, &key)?;
                     let forget_at = if stored.iter().any(|(_, state)| *state == State::Open) {
                         None
@@ -466,4 +471,21 @@ fn load_our_order(
         order_id: row.order_id,
         ledger,
     })
+}
+
+/// Locks the order if the issue of an unrecorded refund begins or ends, which changes what we owe.
+fn lock_for_review(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    facts: &Facts,
+    raised: &[Issue],
+) -> Result<Option<OrderRow>, DbError> {
+    let is_refund = |issue: &&Issue| IssueCode::UNRECORDED_REFUNDS.contains(&issue.code);
+    let before = facts.issues.iter().map(|(issue, _)| issue).filter(is_refund);
+    match &facts.ours {
+        Some(ours) if before.count() != raised.iter().filter(is_refund).count() => {
+            order::lock(db, tenant_id, &ours.order_id)
+        }
+        _ => Ok(None),
+    }
 }

@@ -87,6 +87,15 @@ pub(super) fn listed(order: &Order, listed: &Listed) -> Comparison {
     from_differences(&differences)
 }
 
+/// Like [`listed`], with the `difference` of the books in place of the total and the lines, which
+/// refunds and edits change.
+pub(super) fn with_books(order: &Order, entry: &Listed, difference: Option<String>) -> Comparison {
+    match (listed(order, &Listed { total: None, lines: None, ..entry.clone() }), difference) {
+        (Comparison::Equal, Some(difference)) => Comparison::Different(difference),
+        (other, _) => other,
+    }
+}
+
 fn from_differences(differences: &[String]) -> Comparison {
     if differences.is_empty() { Comparison::Equal } else { Comparison::Different(differences.join("; ")) }
 }

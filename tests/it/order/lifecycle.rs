@@ -14,6 +14,7 @@ use model::money::Currency;
 use model::order::Order;
 use model::refund::Refund;
 use order_service::db::Timestamp;
+use order_service::order::differences;
 use order_service::store::order::Status;
 use order_service::workers::erp_sync::plan as erp;
 use order_service::workers::inbox::plan::{self as inbox, OurOrder, ShopFacts};
@@ -398,9 +399,13 @@ fn describe(sale: &ChangedSale, facts: &erp::Facts) -> String {
             format!("return {}", returns.items.iter().map(|item| item.qty).sum::<Decimal>())
         }
         erp::Action::Raise(issue) => format!("!{}", issue.code),
+        erp::Action::Compare(comparison) => {
+            let issues = differences::issues_of(&comparison, &facts.ledger);
+            issues.iter().map(|issue| format!("!{}", issue.code)).collect::<Vec<_>>().join(" ")
+        }
         other => format!("{other:?}").to_lowercase(),
     });
-    actions.collect::<Vec<_>>().join(" ")
+    actions.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 impl ErpCase {
@@ -461,6 +466,7 @@ impl ErpCase {
             ledger: self.refunds.add_to(ledger),
             erased: false,
             is_current: self.is_current,
+            payments: Vec::new(),
         }
     }
 }

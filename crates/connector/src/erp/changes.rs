@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use model::json::Json;
+use model::ledger::{Books, Dispatch, ErpGoods};
 use model::order::{LineKind, Order, OrderLine};
 use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, Tracking};
 use model::time::Timestamp;
@@ -53,6 +54,23 @@ pub struct ChangedSale {
     pub parcels: Vec<Parcel>,
     /// The ERP's numbers of the returns that it has received, oldest first.
     pub returns: Vec<String>,
+    /// Whether its goods can leave.
+    pub dispatch: Dispatch,
+    /// Its money, if the driver [reports](super::Driver::reports_books) it.
+    pub books: Option<Books>,
+    /// The payments that the service has booked for it. `None` if they cannot be read.
+    pub payments: Option<Vec<BookedPayment>>,
+}
+
+/// A payment that the service has booked, as the ERP has it now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BookedPayment {
+    /// Its [name](super::payment::Booking::name).
+    pub name: String,
+    /// Zero unless it is posted.
+    pub amount: Decimal,
+    /// Whether it belongs to the customer who gets the invoice.
+    pub same_customer: bool,
 }
 
 /// A line of a sale.
@@ -77,6 +95,15 @@ pub struct SoldLine {
     pub returned: Decimal,
     /// For a kit, how many complete ones the ERP counts as delivered.
     pub kits_delivered: Option<Decimal>,
+    /// The quantity on open deliveries, including replacements. `None` while the goods are held or
+    /// their delivery is not planned, or if the ERP does not say.
+    pub open: Option<Decimal>,
+    /// The quantity that is announced to come back.
+    pub returning: Decimal,
+    /// The product's name.
+    pub name: Option<String>,
+    /// Whether it costs nothing, like a sample or a replacement that staff have added.
+    pub is_free: bool,
 }
 
 /// A shipment in the ERP.
@@ -181,6 +208,20 @@ impl SoldLine {
     #[must_use]
     pub fn kept(&self, line: &OrderLine) -> Decimal {
         (self.shipped(None, line) - self.in_unit_of(line, Some(self.returned))).max(Decimal::ZERO)
+    }
+
+    /// All its quantities: in the order line's unit, or without one in the ERP's.
+    #[must_use]
+    pub fn goods(&self, line: Option<&OrderLine>) -> ErpGoods {
+        let converted = |qty: Decimal| line.map_or(qty, |line| self.in_unit_of(line, Some(qty)));
+        let moved = model::money::sum(self.moves.iter().map(|(_, qty)| Some(*qty)));
+        let shipped = converted(self.kits_delivered.or(moved).unwrap_or_default());
+        ErpGoods {
+            shipped,
+            returned: converted(self.returned).min(shipped),
+            open: self.open.map(converted),
+            returning: converted(self.returning),
+        }
     }
 
     fn in_unit_of(&self, line: &OrderLine, qty: Option<Decimal>) -> Decimal {

@@ -132,7 +132,7 @@ impl Plan<'_> {
             return;
         }
         if current.stage != Stage::Purchased || self.submit(Step::Reopen(ours.reopened_version), &json!({})).is_some() {
-            self.raise(Issue::new(IssueCode::CancelRejected).detail("The ERP does not cancel it."));
+            self.raise(decision::cancel_rejected("The ERP does not cancel it.", &ours.ledger));
         }
     }
 
@@ -169,7 +169,7 @@ impl Plan<'_> {
             _ => "It was refunded in the shop.",
         };
         if let Some(rejection) = self.submit(Step::Cancel(ours.reopened_version), &json!({ "reason": reason })) {
-            self.raise(Issue::new(IssueCode::CancelRejected).detail(&rejection.detail));
+            self.raise(decision::cancel_rejected(&rejection.detail, &ours.ledger));
         }
     }
 

@@ -94,7 +94,7 @@ impl Plan<'_> {
     }
 
     /// Without dates, a refund came first if we saw it first, or if the method is paid late.
-    fn is_before(&self, ours: &OurOrder, refund: &ShopRefund, payment: &ShopPayment) -> bool {
+    pub(super) fn is_before(&self, ours: &OurOrder, refund: &ShopRefund, payment: &ShopPayment) -> bool {
         let mut stored = ours.ledger.refunds.iter().map(|entry| &entry.refund);
         let stored = stored.find(|stored| stored.external_refund_id.as_ref() == Some(&refund.id));
         let fetched_at = self.fetched_refund(&refund.id).and_then(|fetched| fetched.refunded_at);

@@ -57,8 +57,7 @@ impl<'a> Plan<'a> {
                 Err(reason) => {
                     refunds.awaits_shop = true;
                     refunds.any_is_ours |= !self.is_too_old(ours, None);
-                    let issue =
-                        self.refund_issue(IssueCode::RefundAwaitingDetails, id, listed.map(|refund| refund.amount));
+                    let issue = self.refund_issue(IssueCode::RefundAwaitingDetails, ours, id, listed);
                     self.raise(issue.detail(reason));
                 }
             }
@@ -208,7 +207,7 @@ impl<'a> Plan<'a> {
             self.submit(Step::Refund(refund.id.clone()), &body).map(|rejection| rejection.detail)
         };
         if let Some(reason) = reason {
-            self.raise(self.refund_issue(IssueCode::RefundNotSent, &refund.id, Some(refund.amount)).detail(&reason));
+            self.raise(self.refund_issue(IssueCode::RefundNotSent, ours, &refund.id, Some(refund)).detail(&reason));
         }
     }
 
@@ -240,12 +239,13 @@ impl<'a> Plan<'a> {
         })
     }
 
-    fn refund_issue(&self, code: IssueCode, id: &str, amount: Option<Decimal>) -> Issue {
-        let issue = Issue::new(code).subject(&self.subject(id));
-        match amount.zip(self.facts.current.total) {
-            Some((amount, (_, currency))) => issue.amount(amount, currency),
-            None => issue,
-        }
+    fn refund_issue(&self, code: IssueCode, ours: &OurOrder, id: &str, refund: Option<&ShopRefund>) -> Issue {
+        let current = &self.facts.current;
+        let mut issue = Issue::new(code).subject(&self.subject(id));
+        let Some((refund, (_, currency))) = refund.zip(current.total) else { return issue };
+        issue.params.before_payment = ours.ledger.paid.is_zero()
+            && current.payment.as_ref().is_none_or(|payment| self.is_before(ours, refund, payment));
+        issue.amount(refund.amount, currency)
     }
 
     fn subject(&self, refund_id: &str) -> String {

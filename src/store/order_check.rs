@@ -1,0 +1,141 @@
+//! The `order_checks` table: the last comparison of each order with the ERP, and when the next is due.
+
+use std::time::Duration;
+
+use diesel::dsl::{exists, not};
+use diesel::prelude::*;
+use model::body::Body;
+use model::ledger::Comparison;
+
+use crate::db::schema::{order_checks, orders};
+use crate::db::{self, Db, DbError, Timestamp};
+use crate::id::{OrderId, TenantId};
+use crate::store::order::{self, OrderRow, names};
+use crate::{on_db, text_enum};
+
+/// An order is checked daily for this long after its last change. The first pass goes back as far.
+pub const RECENT: Duration = Duration::from_hours(30 * 24);
+
+text_enum! {
+    /// Whether an order adds up in the ERP.
+    pub enum Verdict {
+        /// The figures agree.
+        Agrees = "agrees",
+        /// They differ, and an issue is open.
+        Differs = "differs",
+        /// They differ, and an operator has accepted that.
+        Accepted = "accepted",
+        /// They have not been compared since the order's last change.
+        NotChecked = "not_checked",
+    }
+}
+
+/// The last comparison of an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Check {
+    /// Its result.
+    pub verdict: Verdict,
+    /// The figures. With [`Verdict::NotChecked`], any that exist are out of date.
+    pub comparison: Option<Comparison>,
+    /// When the ERP had these figures.
+    pub checked_at: Option<Timestamp>,
+    /// When the sale is read again, even if the ERP reports no change.
+    pub due_at: Option<Timestamp>,
+}
+
+#[derive(Queryable, Selectable, Insertable, AsChangeset)]
+#[diesel(table_name = order_checks, treat_none_as_null = true, treat_none_as_default_value = false)]
+struct Row {
+    verdict: Verdict,
+    comparison: Option<String>,
+    checked_at: Option<Timestamp>,
+    due_at: Option<Timestamp>,
+}
+
+impl Row {
+    const NOT_CHECKED: Row = Row { verdict: Verdict::NotChecked, comparison: None, checked_at: None, due_at: None };
+}
+
+/// The check of an order.
+pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Check, DbError> {
+    let query = order_checks::table.find((tenant_id, order_id));
+    let row: Option<Row> = on_db!(db, conn => query.select(Row::as_select()).first(conn).optional())?;
+    let Row { verdict, comparison, checked_at, due_at } = row.unwrap_or(Row::NOT_CHECKED);
+    Ok(Check { verdict, comparison: comparison.as_deref().map(order::read).transpose()?, checked_at, due_at })
+}
+
+/// Stores the check of a locked order, and makes the numbers of its documents searchable.
+pub fn save(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, check: &Check) -> Result<(), DbError> {
+    let comparison = check.comparison.as_ref().map(|comparison| comparison.to_json().to_string());
+    let row = Row { verdict: check.verdict, comparison, checked_at: check.checked_at, due_at: check.due_at };
+    on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
+        .values((key(tenant_id, &order.order_id, order.created_at), &row))
+        .on_conflict((order_checks::tenant_id, order_checks::order_id))
+        .do_update()
+        .set(&row)
+        .execute(conn))?;
+    let books = check.comparison.iter().filter_map(|comparison| comparison.books.as_ref());
+    let numbers = books.flat_map(|books| &books.documents).filter_map(|document| document.number.clone());
+    names::add(db, tenant_id, numbers.map(|number| (&order.order_id, number)))
+}
+
+#[diesel::dsl::auto_type(no_type_alias)]
+fn key<'a>(tenant_id: &'a TenantId, order_id: &'a OrderId, ordered_at: Timestamp) -> _ {
+    (
+        order_checks::tenant_id.eq(tenant_id),
+        order_checks::order_id.eq(order_id),
+        order_checks::ordered_at.eq(ordered_at),
+    )
+}
+
+/// Withdraws the verdict of an order that has changed, and makes its check due.
+pub fn invalidate(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, now: Timestamp) -> Result<(), DbError> {
+    let values = (order_checks::verdict.eq(Verdict::NotChecked), order_checks::due_at.eq(now));
+    on_db!(db, conn => diesel::update(order_checks::table.find((tenant_id, order_id))).set(values).execute(conn))?;
+    Ok(())
+}
+
+/// The references of up to `limit` orders whose check is due, the most overdue first.
+pub fn due(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: i64) -> Result<Vec<String>, DbError> {
+    let is_its_order = orders::tenant_id.eq(order_checks::tenant_id).and(orders::order_id.eq(order_checks::order_id));
+    Ok(on_db!(db, conn => order_checks::table
+        .inner_join(orders::table.on(is_its_order))
+        .filter(order_checks::tenant_id.eq(tenant_id))
+        .filter(order_checks::due_at.le(now))
+        .order(order_checks::due_at)
+        .limit(limit)
+        .select(orders::reference)
+        .load(conn))?)
+}
+
+/// Makes a check due for up to `limit` orders that were created from `since` on and have never had
+/// one, oldest first. Returns when the last of them was created.
+pub fn schedule_unchecked(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: Timestamp,
+    limit: i64,
+) -> Result<Option<Timestamp>, DbError> {
+    let check = order_checks::table
+        .filter(order_checks::tenant_id.eq(orders::tenant_id))
+        .filter(order_checks::order_id.eq(orders::order_id));
+    let unchecked: Vec<(OrderId, Timestamp)> = on_db!(&mut *db, conn => orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::created_at.ge(since))
+        .filter(not(exists(check)))
+        .order(orders::created_at)
+        .limit(limit)
+        .select((orders::order_id, orders::created_at))
+        .load(conn))?;
+    let Some(&(_, last)) = unchecked.last() else { return Ok(None) };
+    db.transaction(db::LOCK_WAIT, |db| {
+        let row = Row { due_at: Some(db.now()?), ..Row::NOT_CHECKED };
+        for (order_id, ordered_at) in &unchecked {
+            on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
+                .values((key(tenant_id, order_id, *ordered_at), &row))
+                .on_conflict_do_nothing()
+                .execute(conn))?;
+        }
+        Ok(Some(last))
+    })
+}
