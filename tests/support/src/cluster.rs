@@ -200,12 +200,16 @@ impl Cluster {
 
     /// Creates a migrated, empty database and returns its name.
     pub fn clone_template(&self) -> String {
-        static READY: OnceLock<()> = OnceLock::new();
-        READY.get_or_init(|| {
+        static OPTIONS: OnceLock<String> = OnceLock::new();
+        let options = OPTIONS.get_or_init(|| {
             self.execute(&format!("CREATE DATABASE \"{TEMPLATE}\""));
             migrate(&config(&self.url(TEMPLATE), &[]).database).expect("the migrations apply to an empty database");
+            // Since version 15 the default is to write every page to the WAL, which pays off only
+            // with `fsync`.
+            let strategy = if self.major_version() >= 15 { "STRATEGY FILE_COPY" } else { "" };
+            format!("TEMPLATE \"{TEMPLATE}\" {strategy}")
         });
-        self.create(&format!("TEMPLATE \"{TEMPLATE}\""))
+        self.create(options)
     }
 
     /// Creates a database without tables and returns its name.
@@ -254,6 +258,11 @@ impl Cluster {
         admin.take_if(|connection| connection.batch_execute("SELECT 1").is_err());
         let connect = || PgConnection::establish(&self.url("postgres")).expect("the server accepts connections");
         work(admin.get_or_insert_with(connect))
+    }
+
+    fn major_version(&self) -> u32 {
+        let version = fs::read_to_string(self.home.join("data/PG_VERSION")).expect("initdb created it");
+        version.trim().parse().expect("the version is a number")
     }
 
     fn postmaster(&self) -> Option<u32> {
