@@ -24,7 +24,7 @@ build: ## build the service without running it
 	@sh tests/tools/need-openssl.sh
 	$(CARGO) build --locked
 
-test: ## run all tests and a short chaos run (installs PostgreSQL, PgBouncer, nginx; MATRIX=1: all on both databases)
+test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, nginx; MATRIX=1: the full run, as in CI)
 	@sh tests/tools/need-openssl.sh
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh

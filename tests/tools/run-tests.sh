@@ -2,7 +2,7 @@
 # Runs tests with a progress count, and ends with a list of the failures. A failing test binary does not stop the others.
 #
 # Without arguments: all tests, with the documentation tests and the short mix of chaos tests beside them. Tests whose
-# names end in `_in_matrix` are skipped unless MATRIX=1. Arguments are passed on to `cargo test`, such as
+# names contain `_in_matrix` are skipped unless MATRIX=1. Arguments are passed on to `cargo test`, such as
 # `--test e2e -- desk::` or a name filter.
 
 set -eu

@@ -164,7 +164,7 @@ fn deep_nesting_is_rejected_without_a_deep_stack() {
 }
 
 #[test]
-fn a_mebibyte_of_anything_takes_linear_time() {
+fn a_mebibyte_of_anything_takes_linear_time_in_matrix() {
     const SIZE: usize = 1 << 20;
     let fill = |unit: &str| unit.repeat(SIZE / unit.len());
     let fields: Vec<String> = (0..SIZE / 10).map(|index| format!("\"{index:05}\":1")).collect();

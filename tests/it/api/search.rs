@@ -185,7 +185,7 @@ on_both_databases! {
         assert_eq!(found_in(&shop, &rest).await, made[3..]);
     }
 
-    async fn a_page_is_limited_in_bytes(world: World) {
+    async fn a_page_is_limited_in_bytes_in_matrix(world: World) {
         let shop = world.shop();
         let mut made = Vec::new();
         for number in 0..3 {
@@ -216,7 +216,7 @@ on_both_databases! {
         assert_eq!(found_in(&shop, &[("externalOrderId", "id-0"), ("channel", "z")]).await, [id.as_str()]);
     }
 
-    async fn a_status_filter_scans_a_bounded_number_of_orders(world: World) {
+    async fn a_status_filter_scans_a_bounded_number_of_orders_in_matrix(world: World) {
         let shop = world.shop();
         let old = shop.post("/v1/orders", "old", &order(0)).await.expect(201).json();
         let old = text(&old["orderId"]);
@@ -250,7 +250,7 @@ on_both_databases! {
         }
     }
 
-    async fn an_operation_filter_scans_a_bounded_number_of_rows(world: World) {
+    async fn an_operation_filter_scans_a_bounded_number_of_rows_in_matrix(world: World) {
         world.shop().post("/v1/orders", "old", &order(0)).await.expect(201);
         world.database().execute("UPDATE operations SET status = 'unresolved', command = 'orders.put', created_at = '2020-01-01 00:00:00'");
         crate::workers::retention::seed(world.database(), "k", 50_000, 3_600, 3_600);

@@ -12,6 +12,7 @@ use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, Test
 use tokio::runtime::Runtime;
 
 use support::erp::FakeErp;
+use support::matrix;
 use support::relay::ManualRelay;
 use support::settings::config;
 use support::world::{World, on_both_databases};
@@ -32,7 +33,7 @@ mod step;
 use runner::{Fixture, play};
 use step::{Step, any_steps};
 
-/// Sequences of one run, on each database: a few seconds in a debug build.
+/// Sequences of a full run, on each database.
 const SEQUENCES: u32 = 60;
 /// Steps of a sequence, at most.
 const STEPS: usize = 25;
@@ -45,7 +46,10 @@ const REPEATS: u32 = 3;
 on_both_databases! {
     async fn any_sequence_of_steps_matches_the_model(world: World) {
         let ends = with_fixture(&world, |runtime, fixture| search(&runtime, fixture));
-        assert_variety(&ends);
+        // Only the full run has enough sequences to reach the rare outcomes.
+        if matrix::is_enabled() {
+            assert_variety(&ends);
+        }
     }
 }
 
@@ -78,7 +82,7 @@ fn search(runtime: &Runtime, fixture: Fixture<'_>) -> BTreeMap<String, u32> {
 /// twice; with it each run searches anew.
 pub fn runner(sequences: u32) -> TestRunner {
     let config = Config {
-        cases: requested_sequences().unwrap_or(sequences),
+        cases: requested_sequences().unwrap_or_else(|| matrix::cases(sequences)),
         max_shrink_iters: SHRINKING,
         // A failure is kept as a test with its steps: a seed means something else after the next
         // change of a step.

@@ -44,7 +44,7 @@ fn let_expire(world: &World) {
 }
 
 on_both_databases! {
-    async fn an_order_can_reserve_at_most_ten_thousand_lines(world: World) {
+    async fn an_order_can_reserve_at_most_ten_thousand_lines_in_matrix(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "99999").await.expect(201);
         let body = json!({"orderId": order(&world, "o1").await, "items": items(&[("ABC", "1")].repeat(1_000))});
@@ -55,7 +55,7 @@ on_both_databases! {
         assert_eq!(world.count("reservation_lines"), 10_000);
     }
 
-    async fn no_reservation_adds_up_more_than_half_a_million_lines(world: World) {
+    async fn no_reservation_adds_up_more_than_half_a_million_lines_in_matrix(world: World) {
         let warehouse = warehouse(&world);
         let reserve = async |key, skus: &[(&str, &str)]| warehouse.post("/v1/reservations", key, &json!({"items": items(skus)})).await;
         for sku in ["ABC", "DEF"] {

@@ -41,7 +41,7 @@ fn shipped(order: &Value) -> Value {
 }
 
 on_both_databases! {
-    async fn an_orders_shipments_have_at_most_two_thousand_items(world: World) {
+    async fn an_orders_shipments_have_at_most_two_thousand_items_in_matrix(world: World) {
         let (warehouse, order_id) = (warehouse(&world), order(&world).await);
         let crumbs = json!(vec![json!({"lineId": "b", "qty": "0.0001"}); 1_000]);
         for (name, status) in [("1", 201), ("2", 201), ("3", 409)] {
@@ -51,7 +51,7 @@ on_both_databases! {
         assert_eq!(world.count("shipments"), 3);
     }
 
-    async fn an_order_has_at_most_a_hundred_shipments_and_lists_open_items(world: World) {
+    async fn an_order_has_at_most_a_hundred_shipments_and_lists_open_items_in_matrix(world: World) {
         let (warehouse, order_id, gram) = (warehouse(&world), order(&world).await, json!([{"lineId": "b", "qty": "0.001"}]));
         for number in (1..100).map(|number| number.to_string()) {
             ship(&warehouse, &number, &order_id, &number, &gram).await.expect(201);

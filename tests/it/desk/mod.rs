@@ -254,7 +254,7 @@ on_either_database! {
         assert!(rows[order].contains(&paid) && rows[order].contains("no product 1"), "{page}");
     }
 
-    async fn issue_pages_are_shorter_when_orders_are_large(world: World) {
+    async fn issue_pages_are_shorter_when_orders_are_large_in_matrix(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Reject("no product"), Step::Reject("no product"), Step::Reject("no product")]);

@@ -9,6 +9,7 @@ pub mod head;
 pub mod http;
 pub mod http1;
 pub mod lossy_proxy;
+pub mod matrix;
 pub mod odoo;
 pub mod orders;
 pub mod ports;

@@ -8,7 +8,7 @@ use support::database::Dialect;
 use support::world::{World, on_both_databases};
 
 on_both_databases! {
-    async fn the_collector_scans_no_large_table(world: World) {
+    async fn the_collector_scans_no_large_table_in_matrix(world: World) {
         let (database, now) = (world.database(), clock_plus(world.database(), 0));
         let many = "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 20000)";
         database.execute(&format!(

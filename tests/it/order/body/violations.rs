@@ -173,7 +173,7 @@ fn a_timestamp_must_be_rfc_3339_with_an_offset() {
 }
 
 #[test]
-fn the_error_response_is_short_for_any_body() {
+fn the_error_response_is_short_for_any_body_in_matrix() {
     let lines = vec!["{}"; 100_000].join(",");
     let names: Vec<String> = (0..50_000).map(|index| format!("\"{index}\":0")).collect();
     let long = format!(r#"{{"{}":1}}"#, "n".repeat(1_000_000));

@@ -5,6 +5,7 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::orders;
+use support::matrix;
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{World, on_either_database};
 
@@ -14,7 +15,7 @@ const CAPTURES: [&str; 21] = [
 ];
 
 /// How often everything is sent anew, in another order.
-const ROUNDS: u64 = 4;
+const ROUNDS: u32 = 4;
 
 on_either_database! {
     async fn any_order_of_webhooks_ends_in_the_same_orders(world: World) {
@@ -22,8 +23,8 @@ on_either_database! {
         println!("seed {seed}");
         let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
-        for round in 0..ROUNDS {
-            let mut random = Rng::with_seed(seed + round);
+        for round in 0..matrix::cases(ROUNDS) {
+            let mut random = Rng::with_seed(seed + u64::from(round));
             let mut names = [CAPTURES, CAPTURES].concat();
             random.shuffle(&mut names);
             for name in names {

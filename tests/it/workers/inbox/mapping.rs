@@ -67,7 +67,7 @@ on_either_database! {
         assert_eq!(only_order(&world).await["totals"]["gross"], "48.46");
     }
 
-    async fn thousands_of_taxes_map_to_their_rates(world: World) {
+    async fn thousands_of_taxes_map_to_their_rates_in_matrix(world: World) {
         let shop = Woo::connect(&world);
         let mut order = Capture::read("01b").json();
         let rates = order["tax_lines"].as_array_mut().expect("the order has taxes");

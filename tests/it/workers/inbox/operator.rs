@@ -86,7 +86,7 @@ on_either_database! {
         assert_eq!((refunds, codes(&world)), (vec![json!({"external_refund_id": "32"})], Vec::new()));
     }
 
-    async fn too_many_refunds_are_one_issue(world: World) {
+    async fn too_many_refunds_are_one_issue_in_matrix(world: World) {
         let shop = Woo::connect(&world);
         let inbox = inbox(&world, &[]);
         let mut order = Capture::read("05c").json();

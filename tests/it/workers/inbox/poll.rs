@@ -227,7 +227,7 @@ on_either_database! {
         assert_eq!(world.count("inbox_events"), kept + 7);
     }
 
-    async fn more_changes_than_fit_a_page_are_all_found(world: World) {
+    async fn more_changes_than_fit_a_page_are_all_found_in_matrix(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api);
         // The first 150 were changed in one second, as by a click on many.

@@ -18,7 +18,7 @@ use support::http::{Caller, send};
 use support::relay::{ManualRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on};
 use support::world::{World, issue_api_key, on_either_database};
 
-/// Sequences of one run, on each database.
+/// Sequences of a full run, on each database.
 const SEQUENCES: u32 = 25;
 /// Steps of a sequence, at most.
 const STEPS: usize = 25;

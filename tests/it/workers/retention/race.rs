@@ -9,12 +9,13 @@ use serde_json::Value;
 use crate::workers::retention::{DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed};
 use support::database::Dialect;
 use support::http::{Caller, Response};
+use support::matrix;
 use support::relay::shop_without_erp;
 use support::wait::eventually;
 use support::world::{World, on_both_databases, prove};
 
 /// How many keys are replayed against the cleaner: half of them spent, half of them forgotten.
-const ROUNDS: usize = 1_000;
+const ROUNDS: u32 = 1_000;
 /// How many requests are made at a time where their order does not matter.
 const AT_ONCE: usize = 16;
 
@@ -28,9 +29,9 @@ async fn post(shop: &Caller, number: usize) -> Response {
 
 /// Makes one order for each round, and makes their keys old: the even ones spent, the odd ones
 /// forgotten.
-async fn make_old_orders(world: &World, shop: &Caller) {
-    for first in (0..ROUNDS).step_by(AT_ONCE) {
-        let numbers = first..(first + AT_ONCE).min(ROUNDS);
+async fn make_old_orders(world: &World, shop: &Caller, rounds: usize) {
+    for first in (0..rounds).step_by(AT_ONCE) {
+        let numbers = first..(first + AT_ONCE).min(rounds);
         for answer in futures_util::future::join_all(numbers.map(|number| post(shop, number))).await {
             answer.expect(201);
         }
@@ -51,10 +52,11 @@ fn in_the_cleaners_order(world: &World, until: &str, kind: usize) -> Vec<usize> 
 on_both_databases! {
     async fn replays_race_with_the_cleaner(world: World) {
         let shop = shop_without_erp(&world);
-        make_old_orders(&world, &shop).await;
+        let rounds = matrix::cases(ROUNDS) as usize;
+        make_old_orders(&world, &shop, rounds).await;
         let forgotten = in_the_cleaners_order(&world, "remember_until", 1);
         let expired = in_the_cleaners_order(&world, "replay_until", 0);
-        assert_eq!((forgotten.len(), expired.len()), (ROUNDS / 2, ROUNDS / 2));
+        assert_eq!((forgotten.len(), expired.len()), (rounds / 2, rounds / 2));
 
         let (mut db, mut quickest) = (connect(world.database()), Duration::from_millis(5));
         let (mut keys, mut bodies) = (0, 0);
@@ -84,15 +86,17 @@ on_both_databases! {
         }
 
         // Sometimes the cleaner forgot the key, and sometimes its replay had taken it anew already:
-        // so they did race.
-        assert!((1..ROUNDS / 2).contains(&keys), "the cleaner was first {keys} times");
-        assert_eq!(bodies, ROUNDS / 2);
-        let rounds = i64::try_from(ROUNDS).expect("a small number");
-        assert_eq!((world.count("orders"), world.count("claims"), world.count("operations")), (rounds, rounds, rounds));
+        // so they did race. Only the full run has enough rounds to rely on that.
+        if matrix::is_enabled() {
+            assert!((1..rounds / 2).contains(&keys), "the cleaner was first {keys} times");
+        }
+        assert_eq!(bodies, rounds / 2);
+        let rows = i64::try_from(rounds).expect("a small number");
+        assert_eq!((world.count("orders"), world.count("claims"), world.count("operations")), (rows, rows, rows));
         assert_eq!(world.count("outbox"), 0);
         let count = |condition: &str| world.rows(&format!("SELECT 1 AS found FROM operations WHERE {condition}")).len();
-        assert_eq!(count("status = 'succeeded' AND reply_body IS NULL"), ROUNDS / 2);
-        assert_eq!(count("error = 'DuplicateOrder' AND reply_body IS NOT NULL"), ROUNDS / 2);
+        assert_eq!(count("status = 'succeeded' AND reply_body IS NULL"), rounds / 2);
+        assert_eq!(count("error = 'DuplicateOrder' AND reply_body IS NOT NULL"), rounds / 2);
         assert_whole(world.database());
     }
 
