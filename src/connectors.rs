@@ -20,7 +20,7 @@ pub fn drivers() -> Vec<Box<dyn Driver>> {
     vec![
         Box::new(sandbox::SandboxDriver::default()),
         Box::new(tryton::TrytonDriver::default()),
-        Box::new(odoo::OdooDriver),
+        Box::new(odoo::OdooDriver::default()),
         Box::new(webhook::WebhookDriver),
         Box::new(none::NoErpDriver),
     ]

@@ -60,6 +60,8 @@ class Systems:
         self.requests["ERP reads"] += 1
         if method == "res.users/has_group":
             return True
+        if method == "sale.order/default_get":
+            return {"company_id": 1}
         if method != "product.product/search_read":
             return []
         after = body["domain"][0][2]
@@ -80,7 +82,7 @@ class Systems:
             def do_GET(self):
                 url = urlsplit(self.path)
                 body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "null")
-                if url.path.startswith("/json/2/"):
+                if url.path.startswith(("/json/2/", "/web/")):
                     result = systems.odoo(url.path.removeprefix("/json/2/"), body)
                 else:
                     result = systems.shop(url.path.removeprefix("/wp-json/wc/v3/"), dict(parse_qsl(url.query)), body)

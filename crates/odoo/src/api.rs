@@ -1,6 +1,8 @@
-//! The client for Odoo's JSON-2 API (Odoo 19 and later). Each call is one transaction in Odoo.
+//! The client for Odoo. Each call is one transaction there, and is written for the JSON-2 API.
 //!
 //! Responses are classified by status and error name, because error messages are localised.
+
+use std::sync::{Arc, Mutex};
 
 use connector::Failure;
 use connector::erp::value;
@@ -11,7 +13,12 @@ use model::time::Timestamp;
 use serde_json::{Value, json};
 use url::Url;
 
+use super::SALE;
+use super::cache::{Cache, is_cacheable};
+use super::options::Options;
 use super::transient::is_crash;
+
+mod rpc;
 
 /// Fits a page of changed sales with a thousand lines each.
 const MAX_RESPONSE: usize = 8 * 1024 * 1024;
@@ -29,17 +36,26 @@ fn idempotent_import() -> Value {
     json!({"mode": "update", "noupdate": true, "tz": "UTC"})
 }
 
+/// What the gateways of one connection have learnt about its Odoo. Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct Shared {
+    cache: Cache,
+    login: Arc<Mutex<Option<Arc<rpc::Login>>>>,
+}
+
 /// One Odoo database, accessed with one API key.
 #[derive(Clone)]
 pub(super) struct Api {
     client: Client,
     base: Url,
     database: String,
+    login_name: Option<String>,
     key: String,
     /// The name of the variable that holds the key, for error messages.
     key_name: String,
     /// The time of the attempt, to interpret a `Retry-After` date.
     now: Option<Timestamp>,
+    shared: Shared,
 }
 
 /// The result of a call whose outcome is known.
@@ -50,6 +66,25 @@ pub(super) enum Reply {
     /// Nothing was changed. Holds Odoo's error message.
     Rejected(String),
 }
+
+impl Reply {
+    /// The result of reading `what`.
+    pub(super) fn done(self, what: &str) -> Result<Json, Failure> {
+        match self {
+            Reply::Done(result) => Ok(result),
+            Reply::Rejected(text) => Err(Failure::Misconfigured(format!("could not read {what} from the ERP: {text}"))),
+        }
+    }
+
+    /// The id of an import's first record, new or not. Odoo takes it from its database.
+    pub(super) fn imported_id(&self) -> Option<i64> {
+        let Reply::Done(result) = self else { return None };
+        value::id(value::records(result, "ids").first()?, &[])
+    }
+}
+
+/// A reply with the time on Odoo's clock, unless it is from the cache.
+type Dated = (Reply, Option<Timestamp>);
 
 /// An entry of Odoo's external id cache. It can be wrong for our records: see [`super::lookup`].
 #[derive(Clone, Copy)]
@@ -65,10 +100,35 @@ pub(super) type Row = Vec<(&'static str, String)>;
 
 impl Api {
     /// `base` is the URL of Odoo's web interface.
-    pub(super) fn new(client: &Client, base: Url, database: &str, key_name: &str, key: &str) -> Result<Api, Failure> {
-        let database = database.to_owned();
-        let key = bearer_key(key_name, key, "Odoo")?;
-        Ok(Api { client: client.clone(), base, database, key, key_name: key_name.to_owned(), now: None })
+    pub(super) fn new(
+        client: &Client,
+        base: Url,
+        options: &Options,
+        key_name: &str,
+        key: &str,
+        shared: Shared,
+    ) -> Result<Api, Failure> {
+        Ok(Api {
+            client: client.clone(),
+            base,
+            database: options.database.clone(),
+            login_name: options.login.clone(),
+            key: bearer_key(key_name, key, "Odoo")?,
+            key_name: key_name.to_owned(),
+            now: None,
+            shared,
+        })
+    }
+
+    /// A copy that reads master data and rights again.
+    pub(super) fn fresh(&self) -> Api {
+        let mut api = self.clone();
+        api.shared.cache = self.cache().fresh();
+        api
+    }
+
+    pub(super) fn cache(&self) -> &Cache {
+        &self.shared.cache
     }
 
     /// A copy for the attempt at `now`.
@@ -77,8 +137,13 @@ impl Api {
     }
 
     /// The page of a record in Odoo's web interface.
-    pub(super) fn page(&self, model: &str, id: i64) -> Result<Url, Failure> {
-        self.url(&["odoo", model, &id.to_string()])
+    pub(super) async fn page(&self, model: &str, id: i64) -> Result<Url, Failure> {
+        let Some(fragment) = self.login().await?.and_then(|login| login.dialect.page_fragment(model, id)) else {
+            return self.url(&["odoo", model, &id.to_string()]);
+        };
+        let mut url = self.url(&["web"])?;
+        url.set_fragment(Some(&fragment));
+        Ok(url)
     }
 
     fn url(&self, path: &[&str]) -> Result<Url, Failure> {
@@ -94,19 +159,75 @@ impl Api {
     }
 
     /// Like [`Api::call`], and also returns the time on Odoo's clock.
-    pub(super) async fn call_dated(
+    pub(super) async fn call_dated(&self, model: &str, method: &str, arguments: &Value) -> Result<Dated, Failure> {
+        let mut arguments = arguments.clone();
+        // Odoo would otherwise offer the customers, taxes and stock of all of the user's companies.
+        arguments["context"]["allowed_company_ids"] = json!([self.company_id().await?]);
+        self.call_in_any_company(model, method, arguments).await
+    }
+
+    /// The company that gets the sales: the API user's default.
+    pub(super) async fn company_id(&self) -> Result<i64, Failure> {
+        let defaults = self.call_in_any_company(SALE, "default_get", json!({"fields": ["company_id"]})).await;
+        let id = value::id(&defaults.map_err(nothing_changed)?.0.done("the company")?, &["company_id"]);
+        id.ok_or_else(|| Failure::NotDelivered("the ERP's response names no company".to_owned()))
+    }
+
+    pub(super) async fn call_in_any_company(
         &self,
         model: &str,
         method: &str,
-        arguments: &Value,
-    ) -> Result<(Reply, Option<Timestamp>), Failure> {
+        arguments: Value,
+    ) -> Result<Dated, Failure> {
+        let key = is_cacheable(model, method).then(|| format!("{model}/{method} {arguments}"));
+        if let Some(result) = key.as_ref().and_then(|key| self.cache().get(key)) {
+            return Ok((Reply::Done(result), None));
+        }
+        let dated = Box::pin(self.send(model, method, arguments)).await?;
+        // A right that was missing counts as soon as it is granted.
+        if let (Some(key), Reply::Done(result)) = (key, &dated.0)
+            && *result != Json::Bool(false)
+        {
+            self.cache().put(key, result.clone());
+        }
+        Ok(dated)
+    }
+
+    async fn send(&self, model: &str, method: &str, arguments: Value) -> Result<Dated, Failure> {
+        if let Some(login) = self.login().await? {
+            return self.execute(&login, model, method, arguments).await;
+        }
         let request = Request::new("POST", self.url(&["json", "2", model, method])?)
             .header("authorization", format!("bearer {}", self.key))
-            .header("content-type", "application/json")
-            .header("x-odoo-database", &self.database)
-            .body(arguments.to_string());
+            .header("x-odoo-database", &self.database);
+        let (response, body) = self.post(request, &arguments).await?;
+        Ok((self.classify(response.status, body, model, method)?, response.date()))
+    }
+
+    /// Odoo never responds to a call with HTML. A page means that the database is down or misnamed,
+    /// or that a proxy responded.
+    async fn post(&self, request: Request, body: &Value) -> Result<(Response, Json), Failure> {
+        let request = request.header("content-type", "application/json").body(body.to_string());
         let response = self.client.send(request.max_response(MAX_RESPONSE)).await?;
-        Ok((self.classify(&response, model, method)?, response.date()))
+        if response.status == 429 {
+            let retry_after = self.now.and_then(|now| retry_after(&response.headers, now));
+            return Err(Failure::Unavailable { detail: "the ERP returned 429".to_owned(), retry_after });
+        }
+        match json::parse_response(&response.body) {
+            Ok(body) => Ok((response, body)),
+            Err(_) => Err(self.no_database(&format!("{} with a page instead of JSON", response.status))),
+        }
+    }
+
+    fn no_database(&self, response: &str) -> Failure {
+        let database = &self.database;
+        Failure::Unknown(format!("the ERP returned {response}: does the database '{database}' exist, and is it up?"))
+    }
+
+    /// Describes a field, if Odoo has one of this very name and the API user may read it.
+    pub(super) async fn field(&self, model: &str, name: &str) -> Result<Option<Json>, Failure> {
+        let query = json!({"allfields": [name], "attributes": ["type", "digits", "readonly"]});
+        Ok(self.call_read_only(model, "fields_get", &query).await?.done(model)?.get(name).cloned())
     }
 
     /// Calls a read-only method.
@@ -164,24 +285,11 @@ impl Api {
         }
     }
 
-    /// Odoo never responds to a call with HTML. A page means that the database is down or misnamed,
-    /// or that a proxy responded.
-    fn classify(&self, response: &Response, model: &str, method: &str) -> Result<Reply, Failure> {
-        let status = response.status;
-        if status == 429 {
-            let retry_after = self.now.and_then(|now| retry_after(&response.headers, now));
-            return Err(Failure::Unavailable { detail: "the ERP returned 429".to_owned(), retry_after });
-        }
-        let Ok(reply) = json::parse_response(&response.body) else {
-            let text = format!(
-                "the ERP returned {status} with a page instead of JSON: does the database '{}' exist, and is it up?",
-                self.database
-            );
-            return Err(Failure::Unknown(text));
-        };
+    fn classify(&self, status: u16, reply: Json, model: &str, method: &str) -> Result<Reply, Failure> {
         let name = reply.text("name").unwrap_or_default();
         let message = reply.text("message").unwrap_or_default();
-        let message = shortened(message);
+        // A proxy may quote the request.
+        let message = shortened(&message.replace(&self.key, "[API key]"));
         let wrong = |text: String| Err(Failure::Misconfigured(text));
         match (status, name) {
             // These return nothing or ids. An object is a wizard dialog, or comes from a proxy.
@@ -218,6 +326,7 @@ impl Api {
             (500, name) if name.starts_with("builtins.") => {
                 Err(Failure::Unknown(format!("the ERP returned 500: {message}")))
             }
+            (500, "psycopg2.OperationalError") => Err(self.no_database("a database error")),
             _ => Err(Failure::Unknown(format!("the ERP returned {status}"))),
         }
     }
@@ -229,10 +338,9 @@ fn rejection(message: String) -> Result<Reply, Failure> {
 }
 
 pub(super) fn records(reply: Reply, model: &str) -> Result<Vec<Json>, Failure> {
-    match reply {
-        Reply::Done(Json::Array(records)) => Ok(records),
-        Reply::Done(_) => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),
-        Reply::Rejected(text) => Err(Failure::Misconfigured(format!("could not read {model} from the ERP: {text}"))),
+    match reply.done(model)? {
+        Json::Array(records) => Ok(records),
+        _ => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),
     }
 }
 

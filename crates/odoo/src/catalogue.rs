@@ -204,13 +204,12 @@ impl Units {
     }
 
     async fn search(api: &Api, domain: Value) -> Result<Units, Failure> {
-        let rows = api.search("uom.uom", domain, &["factor", "rounding", "parent_path"]).await?;
-        let unit = |row: &Json| {
+        let rows = api.units(domain, &["factor", "parent_path"]).await?;
+        let unit = |(row, digits): (Json, u32)| {
             let root = row.text("parent_path")?.split('/').next()?.to_owned();
-            let digits = decimal(row, "rounding")?.normalize().scale();
-            Some((value::id(row, &["id"])?, Unit { root, factor: decimal(row, "factor")?, digits }))
+            Some((value::id(&row, &["id"])?, Unit { root, factor: decimal(&row, "factor")?, digits }))
         };
-        Ok(Units { known: rows.iter().filter_map(unit).collect(), codes: HashMap::new() })
+        Ok(Units { known: rows.into_iter().filter_map(unit).collect(), codes: HashMap::new() })
     }
 
     /// The size of a unit in each unit that it can be converted to, by code.

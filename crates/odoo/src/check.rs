@@ -6,7 +6,6 @@ use model::json::Json;
 use serde_json::json;
 
 use super::api::Reply;
-use super::cancel::PROGRESS_FIELDS;
 use super::{SALE, Session};
 
 /// Without this group, Odoo hides and rejects the orders of customers who have a salesperson.
@@ -19,25 +18,23 @@ const RIGHTS: [(&str, &str); 2] = [(SALE, ALL_SALES), ("res.partner", "base.grou
 const REQUIRED_FIELDS: [(&str, &[&str], &str); 2] = [
     // Odoo reads it when it stores a customer's address.
     ("res.partner", &["credit_limit"], "add the group account.group_account_invoice to the API user"),
-    (SALE, PROGRESS_FIELDS, "install the Inventory app, which tracks shipments"),
+    (SALE, &["picking_ids"], "install the Inventory app, which tracks shipments"),
 ];
 
 impl Session<'_> {
     /// Verifies the connection, the permissions and the master data, and describes the instance.
     pub(super) async fn check_connection(&self) -> Result<String, Failure> {
-        // The first call verifies the URL, the database and the key.
-        self.api.call_read_only("res.users", "context_get", &json!({})).await.map_err(|failure| match failure {
-            Failure::NotDelivered(detail) => Failure::NotDelivered(format!(
-                "{detail} The URL must be that of Odoo's web interface, --database the database name, \
-                 and Odoo version 19 or later"
-            )),
+        let version = self.api.version().await.map_err(|failure| match failure {
+            Failure::NotDelivered(detail) => {
+                Failure::NotDelivered(format!("{detail} (the URL must be that of Odoo's web interface)"))
+            }
             other => other,
         })?;
         self.check_rights().await?;
         self.check_setup().await?;
-        let companies = self.api.search("res.company", json!([]), &["name"]).await?;
-        let names = companies.iter().filter_map(|company| company.text("name")).collect::<Vec<_>>().join(", ");
-        Ok(format!("Odoo is reachable: {names}, and the key may write orders"))
+        let company = self.company().await?;
+        let name = company.text("name").unwrap_or_default();
+        Ok(format!("{version} is reachable: {name}, and the key may write orders"))
     }
 
     /// A missing accounting permission is a conflict of this message only, so orders continue.

@@ -99,13 +99,15 @@ impl Session<'_> {
         } else if let Some(email) = email(order) {
             // A private order must not be invoiced to the buyer's company, nor the reverse.
             let company = company(order);
-            let domain = json!([
-                ["email_normalized", "=", email],
-                ["parent_id", "=", false],
-                ["is_company", "=", company.is_some()]
-            ]);
-            let mut rows = self.api.search(MODEL, domain, &["name"]).await?;
-            rows.retain(|row| company.is_none() || row.text("name").map(normalized) == company);
+            let domain = json!([["email_normalized", "=", email], ["parent_id", "=", false]]);
+            let mut rows = self.api.search(MODEL, domain, &["name", "is_company"]).await?;
+            let has_flag = !rows.is_empty() && self.api.keeps_company_flag().await?;
+            if has_flag {
+                rows.retain(|row| row.get("is_company").and_then(Json::as_bool) == Some(company.is_some()));
+            }
+            if company.is_some() || !has_flag {
+                rows.retain(|row| row.text("name").map(normalized) == Some(normalized(&customer_name(order))));
+            }
             (rows, self.options.match_email == EmailMatch::All)
         } else {
             return Ok(None);
@@ -161,9 +163,8 @@ impl Session<'_> {
             reply = once(&row).await;
         }
         match reply? {
-            Reply::Done(reply) => value::records(&reply, "ids")
-                .first()
-                .and_then(|id| value::id(id, &[]))
+            done @ Reply::Done(_) => done
+                .imported_id()
                 .ok_or_else(|| Failure::NotDelivered("the ERP did not return the customer's id".to_owned())),
             Reply::Rejected(text) => Err(rejected_if_final(delivery, format!("the ERP rejected the customer: {text}"))),
         }

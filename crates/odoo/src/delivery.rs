@@ -2,13 +2,14 @@
 
 use connector::Failure;
 use connector::erp::text::comment;
+use connector::erp::value;
 use model::json::Json;
 use model::order::{LineKind, Order};
 use serde_json::json;
 
-use super::api::Reply;
+use super::api::{Reply, records};
 use super::lookup::ids;
-use super::{SALE, Session, html, is_transient, unavailable};
+use super::{SALE, Session, html, is_transient, not_visible, state, unavailable};
 
 pub(super) const PICKING: &str = "stock.picking";
 
@@ -17,9 +18,7 @@ impl Session<'_> {
     /// sale to every delivery.
     pub(super) async fn carrier(&self, order: &Order) -> Result<Option<i64>, Failure> {
         let Some(method) = shipping_method(order).map(str::to_lowercase) else { return Ok(None) };
-        let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
-        let fields = self.api.call_read_only(SALE, "fields_get", &query).await?;
-        if !matches!(fields, Reply::Done(fields) if fields.get("carrier_id").is_some()) {
+        if self.api.field(SALE, "carrier_id").await?.is_none() {
             return Ok(None);
         }
         let mut carriers = self.api.search("delivery.carrier", json!([]), &["name"]).await?;
@@ -27,12 +26,22 @@ impl Session<'_> {
         Ok(ids(&carriers).first().copied())
     }
 
+    /// Reads a sale's name and state, and what [`Session::note_deliveries`] needs.
+    pub(super) async fn read_with_deliveries(&self, id: i64) -> Result<Json, Failure> {
+        let fields = json!({"name": {}, "state": {}, "picking_ids": {"fields": {"state": {}, "note": {}}}});
+        let reply = self.api.call_read_only(SALE, "web_read", &json!({"ids": [id], "specification": fields})).await?;
+        records(reply, SALE)?.pop().ok_or_else(not_visible)
+    }
+
     /// Writes [`instructions`] on the sale's open deliveries, unless they have a note already. Odoo
     /// does not print it on the delivery slip.
-    pub(super) async fn note_deliveries(&self, sale_id: i64, order: &Order) -> Result<(), Failure> {
+    pub(super) async fn note_deliveries(&self, sale: &Json, order: &Order) -> Result<(), Failure> {
         let Some(text) = instructions(order) else { return Ok(()) };
-        let open = json!([["sale_id", "=", sale_id], ["state", "not in", ["done", "cancel"]], ["note", "=", false]]);
-        let ids = ids(&self.api.search(PICKING, open, &["id"]).await?);
+        let mut open = value::records(sale, "picking_ids").to_vec();
+        open.retain(|delivery| {
+            !matches!(state(delivery), "done" | "cancel") && value::text(delivery, &["note"]).is_none()
+        });
+        let ids = ids(&open);
         if ids.is_empty() {
             return Ok(());
         }

@@ -1,8 +1,11 @@
-//! The connector for Odoo 19 and later.
+//! The connector for Odoo 17 and later.
 //!
 //! An order becomes a sales order with an external id derived from our reference, so a repeated
 //! request returns the existing record. Every attempt is therefore the same: look up, create,
 //! compare, confirm. Reads and the customer come first, so a failure there has created no order.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
 
 use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command};
@@ -21,6 +24,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 mod api;
+mod cache;
 mod cancel;
 mod catalogue;
 mod changes;
@@ -39,8 +43,9 @@ mod sale;
 mod setup;
 mod stock;
 mod transient;
+mod version;
 
-use api::{Api, Reply, Row};
+use api::{Api, Reply, Row, Shared};
 use catalogue::{Catalogue, Units};
 use external_id::ExternalId;
 use options::Options;
@@ -54,7 +59,11 @@ const SALE_LINE: &str = "sale.order.line";
 const FINAL_ATTEMPT: i32 = 3;
 
 /// The driver of the ERP kind `odoo`.
-pub struct OdooDriver;
+#[derive(Default)]
+pub struct OdooDriver {
+    /// By the settings of a connection.
+    connections: Mutex<HashMap<String, Shared>>,
+}
 
 impl Driver for OdooDriver {
     fn name(&self) -> &'static str {
@@ -97,7 +106,9 @@ impl Driver for OdooDriver {
         let (url, (key_name, key)) = access.of(settings)?;
         let mut options = Options::read(settings.options)?;
         options.sales.apply(settings.mappings)?;
-        let api = Api::new(&access.client, url, &options.database, key_name, key)?;
+        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = connections.entry(format!("{settings:?}")).or_default().clone();
+        let api = Api::new(&access.client, url, &options, key_name, key, shared)?;
         Ok(Box::new(Odoo { api, options, tenant: settings.tenant_id.to_owned() }))
     }
 }
@@ -122,33 +133,53 @@ impl Odoo {
         Session { api: self.api.at(now), options: &self.options, tenant: &self.tenant }
     }
 
+    /// Only the first attempt of an export or a payment uses cached master data and rights.
+    fn attempt(&self, delivery: &Outgoing) -> Session<'_> {
+        let session = self.session(delivery.now);
+        let is_routine = delivery.message_type.is_export() || delivery.message_type == MessageType::PaymentReceived;
+        if is_routine && delivery.number == 1 { session } else { session.fresh() }
+    }
+
     /// A session for reads that belong to no attempt.
     fn undated_session(&self) -> Session<'_> {
-        Session { api: self.api.clone(), options: &self.options, tenant: &self.tenant }
+        Session { api: self.api.fresh(), options: &self.options, tenant: &self.tenant }
     }
 }
 
 impl Session<'_> {
-    /// Finds the sales order and verifies that it matches, allowing for rounding in a draft.
+    /// A copy that reads master data and rights again.
+    fn fresh(&self) -> Self {
+        Session { api: self.api.fresh(), ..*self }
+    }
+
+    /// Finds the sales order and verifies that it matches.
     async fn find_order(&self, delivery: &Outgoing, order: &Order) -> Result<Option<Receipt>, Failure> {
         let Some(id) = self.lookup_sale(&delivery.reference).await?.visible() else { return Ok(None) };
-        let Some(sale) = self.api.read(SALE, id, FIELDS).await? else { return Ok(None) };
-        if state(&sale) == "cancel" {
-            return Err(cancelled(&sale));
-        }
-        if !has_credited_goods(delivery) {
-            sale::rounding(&sale, order)?;
-        }
-        Ok(Some(Receipt::already_there(sale::name(&sale))))
+        self.api.read(SALE, id, FIELDS).await?.map(|sale| verified(&sale, delivery, order)).transpose()
+    }
+
+    /// Like [`Session::find_order`], after an import. Leaves the sale for [`Session::advance`].
+    async fn find_imported(
+        &self,
+        delivery: &Outgoing,
+        order: &Order,
+        reply: &Reply,
+    ) -> Result<Option<Receipt>, Failure> {
+        let Some(sale) = self.read_imported(&delivery.reference, reply).await? else {
+            return self.find_order(delivery, order).await;
+        };
+        let receipt = verified(&sale, delivery, order)?;
+        self.api.cache().put(delivery.message_id.clone(), sale);
+        Ok(Some(receipt))
     }
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let created = self.create_once(delivery).await;
         if created.as_ref().is_err_and(|failure| failure.kind() == FailureKind::Rejected) {
-            self.check_rights().await?;
+            self.fresh().check_rights().await?;
             // A permission may have been restored between the rejection and the check.
             if delivery.number >= FINAL_ATTEMPT {
-                return self.create_once(delivery).await;
+                return self.fresh().create_once(delivery).await;
             }
         }
         created
@@ -156,31 +187,46 @@ impl Session<'_> {
 
     async fn create_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let order = delivery.order()?;
-        let reference = &delivery.reference;
         if let Some(receipt) = self.find_order(delivery, &order).await? {
             return Ok(receipt);
         }
+        let rows = match self.sale_rows(delivery, &order).await {
+            // Cached master data must not decide against an order.
+            Err(failure)
+                if delivery.number == 1 && matches!(failure.kind(), FailureKind::Rejected | FailureKind::Conflict) =>
+            {
+                self.fresh().sale_rows(delivery, &order).await?
+            }
+            rows => rows?,
+        };
+        let reply = self.api.load(SALE, &rows).await?;
+        let found = self.find_imported(delivery, &order, &reply).await;
+        imported(delivery, reply, found)
+    }
+
+    /// The import of an order. Creates its customer.
+    async fn sale_rows(&self, delivery: &Outgoing, order: &Order) -> Result<Vec<Row>, Failure> {
+        let reference = &delivery.reference;
         let catalogue = Catalogue::fetch(&self.api).await?;
-        let products = catalogue::products(&self.api, &order, self.options).await?;
-        let units = Units::fetch(&self.api, &order, &products, self.options).await?;
+        let products = catalogue::products(&self.api, order, self.options).await?;
+        let units = Units::fetch(&self.api, order, &products, self.options).await?;
         let products = &products;
         let units = &units;
         let catalogue = &catalogue;
-        let mapping = Mapping { order: &order, products, units, catalogue, options: self.options };
+        let mapping = Mapping { order, products, units, catalogue, options: self.options };
         // Map the lines first, so that an invalid order leaves no customer behind.
         let pricelist = self.pricelist(catalogue, &order.currency).await?;
         let mut rows = mapping.lines()?;
         for (row, line) in rows.iter_mut().zip(&order.items) {
             row.extend(line.line_id.as_ref().map(|id| ("order_line/id", self.line_id(reference, id).to_string())));
         }
-        let carrier = self.carrier(&order).await?;
-        let buyer = self.buyer(&order, delivery).await?;
+        let carrier = self.carrier(order).await?;
+        let buyer = self.buyer(order, delivery).await?;
         let mut head = mapping.head(&self.external_id(reference), delivery, &buyer, pricelist);
         head.extend(carrier.map(|id| ("carrier_id/.id", id.to_string())));
         // The first line shares the order's row.
         rows[0].splice(0..0, head);
-        let reply = self.api.load(SALE, &rows).await?;
-        imported(delivery, reply, self.find_order(delivery, &order).await)
+        Ok(rows)
     }
 
     /// The price list of a currency; `None` for the company's currency if it has no list.
@@ -188,8 +234,7 @@ impl Session<'_> {
         if let Some(id) = catalogue.pricelist(currency, self.options).map_err(Failure::Conflict)? {
             return Ok(Some(id));
         }
-        let companies = self.api.search("res.company", json!([]), &["currency_id"]).await?;
-        if companies.iter().any(|company| linked_name(company, "currency_id") == Some(currency)) {
+        if linked_name(&self.company().await?, "currency_id") == Some(currency) {
             return Ok(None);
         }
         Err(Failure::Rejected(format!("the ERP has no price list in {currency}")))
@@ -199,14 +244,16 @@ impl Session<'_> {
     /// returns the order's name.
     async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
         let order = delivery.order()?;
-        let id = self.id_of(&delivery.reference).await?.ok_or_else(not_visible)?;
-        let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_visible);
-        let mut sale = read().await?;
+        let mut sale = match self.api.cache().take(&delivery.message_id) {
+            Some(imported) => imported,
+            None => self.find(&delivery.reference, FIELDS).await?.ok_or_else(not_visible)?,
+        };
+        let id = value::id(&sale, &["id"]).ok_or_else(not_visible)?;
         if let Some(remainder) = sale::rounding(&sale, &order)? {
             let name = format!("sale ({})", sale::name(&sale).unwrap_or_default());
             self.add_rounding(SALE, id, &name, &delivery.reference, &comparison::rounding_line(&order, remainder))
                 .await?;
-            sale = read().await?;
+            sale = self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_visible)?;
             if let Some(remainder) = sale::rounding(&sale, &order)? {
                 let name = sale::name(&sale).unwrap_or_default();
                 return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
@@ -268,6 +315,17 @@ impl Session<'_> {
             Reply::Rejected(text) => Err(Failure::Conflict(why(&text))),
         }
     }
+}
+
+/// Verifies that a sale matches its order, allowing for rounding in a draft.
+fn verified(sale: &Json, delivery: &Outgoing, order: &Order) -> Result<Receipt, Failure> {
+    if state(sale) == "cancel" {
+        return Err(cancelled(sale));
+    }
+    if !has_credited_goods(delivery) {
+        sale::rounding(sale, order)?;
+    }
+    Ok(Receipt::already_there(sale::name(sale)))
 }
 
 /// Strips the parent's field from the columns of a line, to import the line on its own.
@@ -392,7 +450,7 @@ impl Gateway for Odoo {
     }
 
     async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
-        self.session(now).check_connection().await
+        self.session(now).fresh().check_connection().await
     }
 
     async fn choices(&self) -> Result<Vec<String>, Failure> {
@@ -400,15 +458,16 @@ impl Gateway for Odoo {
     }
 
     async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
-        catalogue::candidates(&self.api, source, search).await
+        catalogue::candidates(&self.api.fresh(), source, search).await
     }
 
     async fn link(&self, reference: &str) -> Result<Option<Url>, Failure> {
-        self.undated_session().id_of(reference).await?.map(|id| self.api.page(SALE, id)).transpose()
+        let Some(id) = self.undated_session().id_of(reference).await? else { return Ok(None) };
+        self.api.page(SALE, id).await.map(Some)
     }
 
     async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let session = self.session(delivery.now);
+        let session = self.attempt(delivery);
         match delivery.message_type {
             MessageType::OrderCreated | MessageType::OrderReplaced => {
                 session.find_order(delivery, &delivery.order()?).await
@@ -422,7 +481,7 @@ impl Gateway for Odoo {
     }
 
     async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let session = self.session(delivery.now);
+        let session = self.attempt(delivery);
         match delivery.message_type {
             MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
             MessageType::OrderCancelled => session.cancel(delivery).await,
@@ -447,6 +506,6 @@ impl Gateway for Odoo {
     }
 
     async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
-        self.session(delivery.now).advance(delivery).await
+        self.attempt(delivery).advance(delivery).await
     }
 }

@@ -13,7 +13,10 @@ use serde_json::{Value, json};
 
 use super::api::{Cached, Reply};
 use super::external_id::{ExternalId, MODULE};
-use super::{SALE, Session};
+use super::{SALE, Session, sale};
+
+/// The fields that tell a sale from another one that has got its id after a crash.
+const IDENTITY: [&str; 3] = ["id", "origin", "create_date"];
 
 /// The result of a lookup.
 #[derive(Clone, Copy)]
@@ -97,8 +100,25 @@ impl Session<'_> {
         }
     }
 
-    /// Reads the sales order of a reference.
+    /// Reads the sale that an import has returned, and remembers it for [`Session::find`].
+    pub(super) async fn read_imported(&self, reference: &str, reply: &Reply) -> Result<Option<Json>, Failure> {
+        let Some(id) = reply.imported_id() else { return Ok(None) };
+        let sale = self.api.read(SALE, id, &[sale::FIELDS, &IDENTITY].concat()).await?;
+        let Some(sale) = sale.filter(|sale| sale.text("origin") == Some(reference)) else { return Ok(None) };
+        self.api.cache().put(self.external_id(reference).to_string(), sale.clone());
+        Ok(Some(sale))
+    }
+
+    /// Reads the sales order of a reference. One that was just imported needs no lookup, if its id
+    /// still leads to the same record.
     pub(super) async fn find(&self, reference: &str, fields: &[&str]) -> Result<Option<Json>, Failure> {
+        if let Some(imported) = self.api.cache().get(&self.external_id(reference).to_string())
+            && let Some(id) = value::id(&imported, &["id"])
+            && let Some(sale) = self.api.read(SALE, id, &[fields, &IDENTITY].concat()).await?
+            && IDENTITY.iter().all(|field| sale.get(field) == imported.get(field))
+        {
+            return Ok(Some(sale));
+        }
         match self.id_of(reference).await? {
             Some(id) => self.api.read(SALE, id, fields).await,
             None => Ok(None),

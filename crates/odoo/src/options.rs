@@ -12,6 +12,10 @@ pub(super) struct Options {
     /// The name of Odoo's database.
     #[arg(long, value_name = "NAME")]
     pub(super) database: String,
+    /// The login of the API key's user. Odoo 17 and 18 need it, and later versions ignore it.
+    #[arg(long, value_name = "LOGIN")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) login: Option<String>,
     /// A price list for a currency, such as EUR=1; may be repeated. Default: the only one in this
     /// currency.
     #[arg(long = "pricelist", value_name = "CURRENCY=ID")]

@@ -81,8 +81,11 @@ impl Session<'_> {
             ("date", booking.day.to_string()),
             ("memo", memo(sale, &booking.name)),
         ];
-        done(self.api.load(PAYMENT, &[row]).await?)?;
-        let payment = self.payment(id, booking).await.map_err(outcome_unknown)?.ok_or_else(not_visible)?;
+        let reply = self.api.load(PAYMENT, &[row]).await?;
+        let imported = reply.imported_id();
+        done(reply)?;
+        let payment = self.api.read(PAYMENT, imported.ok_or_else(not_visible)?, &["state"]).await;
+        let payment = payment.map_err(outcome_unknown)?.ok_or_else(not_visible)?;
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }

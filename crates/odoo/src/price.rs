@@ -6,7 +6,7 @@ use model::order::OrderLine;
 use rust_decimal::Decimal;
 
 /// The decimal places that Odoo prints.
-const DIGITS: u32 = 6;
+pub(super) const DIGITS: u32 = 6;
 
 /// The unit price of a line with quantity `qty`, or `None` if it has no price.
 ///

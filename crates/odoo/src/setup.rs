@@ -7,12 +7,13 @@ use connector::erp::tax;
 use model::json::Json;
 use serde_json::json;
 
+use super::api::records;
 use super::catalogue::Catalogue;
 use super::lookup::ids;
 use super::{Session, linked_id, linked_name};
 
 const COMPANY_FIELDS: &[&str] =
-    &["currency_id", "country_code", "account_sale_tax_id", "tax_calculation_rounding_method"];
+    &["name", "currency_id", "country_code", "account_sale_tax_id", "tax_calculation_rounding_method"];
 
 impl Session<'_> {
     /// Fails with everything that would make orders fail, or leave an invoice incomplete.
@@ -30,12 +31,16 @@ impl Session<'_> {
             return Ok(());
         }
         let numbered: Vec<String> = (1..).zip(problems).map(|(number, text)| format!("({number}) {text}")).collect();
-        Err(Failure::Misconfigured(format!("Odoo is reachable, but orders would fail: {}", numbered.join(" "))))
+        let name = company.text("name").unwrap_or_default();
+        let text = format!("Odoo is reachable, but orders for the company '{name}' would fail: {}", numbered.join(" "));
+        Err(Failure::Misconfigured(text))
     }
 
     /// What only some orders need, or what is a matter of taste.
     pub(super) async fn advice(&self) -> Result<Vec<String>, Failure> {
-        let mut advice = Catalogue::fetch(&self.api).await?.choices(self.options);
+        let mut advice = self.api.version_advice().await?;
+        advice.extend(self.company_advice().await?);
+        advice.extend(Catalogue::fetch(&self.api).await?.choices(self.options));
         let has_product = |wanted: &str| self.options.sales.skus.all().any(|(kind, _)| kind == wanted);
         if !has_product("rounding") {
             let text = "set a product for rounding lines with --rounding-sku; without one, an order needs attention \
@@ -54,9 +59,23 @@ impl Session<'_> {
         Ok(advice)
     }
 
-    async fn company(&self) -> Result<Json, Failure> {
-        let companies = self.api.search("res.company", json!([]), COMPANY_FIELDS).await?;
-        Ok(companies.into_iter().next().unwrap_or(Json::Null))
+    /// The company that gets the sales.
+    pub(super) async fn company(&self) -> Result<Json, Failure> {
+        let domain = json!([["id", "=", self.api.company_id().await?]]);
+        Ok(self.api.search("res.company", domain, COMPANY_FIELDS).await?.pop().unwrap_or(Json::Null))
+    }
+
+    /// Names the company, if the API user has several.
+    async fn company_advice(&self) -> Result<Option<String>, Failure> {
+        let (reply, _) = self.api.call_in_any_company("res.company", "search_read", json!({"fields": ["id"]})).await?;
+        let count = records(reply, "res.company")?.len();
+        let company = self.company().await?;
+        let name = company.text("name").unwrap_or_default();
+        Ok((count > 1).then(|| {
+            format!(
+                "the API user has {count} companies; orders, taxes and stock are those of its default company, '{name}'"
+            )
+        }))
     }
 
     fn pricelist_problems(&self, catalogue: &Catalogue, currency: &str) -> Vec<String> {

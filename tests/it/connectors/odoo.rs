@@ -390,8 +390,8 @@ on_either_database! {
         assert!(done && !said.contains("a country"), "everything is chosen: {said}");
         let check = ["erp", "check", "--tenant", TENANT];
         let (done, said) = run(&check);
-        assert!(done && said == "Odoo is reachable: Acme, and the key may write orders\n", "{said}");
-        odoo.script("res.users/context_get", &[Action::Error(401, "werkzeug.exceptions.Unauthorized"), Action::Page(404)]);
+        assert!(done && said == "Odoo 19.0 is reachable: Acme, and the key may write orders\n", "{said}");
+        odoo.script("sale.order/default_get", &[Action::Error(401, "werkzeug.exceptions.Unauthorized"), Action::Page(404)]);
         for wrong in ["rejected the API key in ORDERS_SECRET_HOOK; Odoo's keys expire", "does the database 'shop' exist, and is it up?"] {
             let (done, said) = run(&check);
             assert!(!done && said.contains(wrong) && !said.contains(SECRET.1), "{said}");
@@ -399,7 +399,7 @@ on_either_database! {
         for (missing, wrong) in [
             ("res.partner", "may not create res.partner; add the group base.group_partner_manager"),
             ("credit_limit", "add the group account.group_account_invoice"),
-            ("delivery_status", "install the Inventory app"),
+            ("picking_ids", "install the Inventory app"),
         ] {
             odoo.with(|odoo| odoo.forbidden = Some(missing));
             let (done, said) = run(&check);

@@ -90,6 +90,12 @@ pub type FakeOdoo = Scripted<Odoo>;
 pub struct Odoo {
     /// The model and id of each external id.
     external: BTreeMap<String, (String, usize)>,
+    /// The version that it reports, if not 19.0.
+    pub version: Option<&'static str>,
+    /// A field that no model has.
+    pub missing_field: Option<&'static str>,
+    /// The id of a tax that searches leave out.
+    pub archived_tax: Option<u32>,
     /// Its sales orders.
     pub orders: Vec<Value>,
     /// The sales orders that were shipped or cancelled, with their lines and deliveries.
@@ -143,6 +149,10 @@ impl Behaviour for Odoo {
         if request.header("content-type") != "application/json" {
             return http_response(415, "content-type: text/html\r\n", "<title>415 Unsupported Media Type</title>");
         }
+        if request.path == "/web/webclient/version_info" {
+            let version = json!({"jsonrpc": "2.0", "result": {"server_serie": self.version.unwrap_or("19.0")}});
+            return http_response(200, JSON, &version.to_string());
+        }
         if request.header("x-odoo-database") != "shop" {
             return http_response(404, "content-type: text/html\r\n", "<title>404</title>No database is selected");
         }
@@ -189,15 +199,21 @@ impl Odoo {
             name.split_once('/').ok_or_else(|| odoo_error(404, "werkzeug.exceptions.NotFound", "no route"))?;
         match method {
             "context_get" => Ok(json!({"lang": "en_US", "tz": false, "uid": 5})),
+            "default_get" => Ok(json!({"company_id": 1})),
+            "fields_get" => Ok(self.fields(sent)),
             "has_group" => Ok(json!(self.forbidden != Some("sales of others"))),
             "has_access" => Ok(json!(self.forbidden != Some(model))),
             _ if self.forbidden == Some(model) => {
                 Err(odoo_error(403, "odoo.exceptions.AccessError", "You are not allowed."))
             }
+            "search_read"
+                if self
+                    .missing_field
+                    .is_some_and(|field| sent["fields"].to_string().contains(&format!("\"{field}\""))) =>
+            {
+                Err(odoo_error(500, "builtins.ValueError", "Invalid field"))
+            }
             "search_read" => match self.forbidden.filter(|field| sent["fields"].to_string().contains(field)) {
-                Some("delivery_status") => {
-                    Err(odoo_error(500, "builtins.ValueError", "Invalid field 'delivery_status'"))
-                }
                 Some(field) => {
                     Err(odoo_error(403, "odoo.exceptions.AccessError", &format!("No rights on the field {field}")))
                 }
@@ -205,7 +221,6 @@ impl Odoo {
             },
             "check_object_reference" => self.cached_external_id(sent),
             "get_external_id" => Ok(self.external_ids_of(model, sent)),
-            "fields_get" => Ok(json!({"carrier_id": {"type": "many2one"}})),
             "web_search_read" if self.pages_left == Some(0) => Ok(json!("too many requests")),
             "web_search_read" => {
                 self.pages_left = self.pages_left.map(|left| left - 1);
@@ -232,8 +247,9 @@ impl Odoo {
                 }
                 Ok(Value::Null)
             }
-            "read" if self.replica.is_some() => Ok(json!([self.replica])),
-            "read" => Ok(self.order(sent).map_or(json!([]), |order| json!([order]))),
+            "read" | "web_read" if self.replica.is_some() => Ok(json!([self.replica])),
+            "write" if model == "stock.picking" => Ok(json!(true)),
+            "read" | "web_read" => Ok(self.order(sent).map_or(json!([]), |order| json!([order]))),
             "action_confirm" | "action_cancel" => self.press(method, sent),
             "message_post" => {
                 assert_eq!(sent["body_is_html"], true, "else it escapes the text once more");
@@ -242,6 +258,12 @@ impl Odoo {
             }
             _ => Err(odoo_error(404, "werkzeug.exceptions.NotFound", "no such method")),
         }
+    }
+
+    fn fields(&self, sent: &Value) -> Value {
+        let names = sent["allfields"].as_array().into_iter().flatten().map(text);
+        let describe = |name| if name == "product_uom_qty" { json!({"digits": [16, 3]}) } else { json!({}) };
+        names.filter(|name| self.missing_field != Some(name)).map(|name| (name, describe(name))).collect()
     }
 
     fn order(&mut self, sent: &Value) -> Option<&mut Value> {
@@ -266,6 +288,7 @@ impl Odoo {
             ]),
             "account.tax" => TAXES
                 .iter()
+                .filter(|(id, ..)| self.archived_tax != Some(*id))
                 .map(|(id, name, rate, included)| json!({"id": id, "name": name, "amount": f64::from(*rate), "price_include": included}))
                 .collect(),
             "product.pricelist" => json!([{"id": 2, "name": "Default", "currency_id": [126, "EUR"]}]),
@@ -311,6 +334,7 @@ impl Odoo {
             }
         };
         (order["state"], order["delivery_status"]) = (json!(state), shipped);
+        order["picking_ids"] = json!([{"id": order["id"], "state": "assigned", "note": false}]);
         Ok(json!(true))
     }
 
@@ -337,7 +361,8 @@ impl Odoo {
         if let Some(validation_error) = records.iter().find_map(|(head, lines)| self.validation_error(head, lines)) {
             return Ok(import_error(&validation_error));
         }
-        let once = sent["context"] == json!({"mode": "update", "noupdate": true, "tz": "UTC"});
+        let once =
+            sent["context"] == json!({"mode": "update", "noupdate": true, "tz": "UTC", "allowed_company_ids": [1]});
         let ids: Vec<usize> = records.into_iter().map(|(head, lines)| self.upsert(model, head, &lines, once)).collect();
         Ok(json!({"ids": ids, "messages": [], "nextrow": 0}))
     }
@@ -400,6 +425,7 @@ impl Odoo {
             let id = self.orders.len() + 1;
             self.orders.push(json!({
                 "id": id, "name": format!("S{id:05}"), "state": "draft", "locked": false, "currency_id": [126, "EUR"],
+                "origin": head["origin"], "create_date": "2026-03-02 08:00:00",
                 "partner_id": [1, "Acme"], "partner_invoice_id": [2, "Acme"],
                 "delivery_status": false, "invoice_status": "no", "invoice_ids": [], "sent": [head, lines]
             }));

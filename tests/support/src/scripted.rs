@@ -114,6 +114,11 @@ impl<B: Behaviour> Scripted<B> {
         self.state.lock().requests.iter().filter(|seen| *seen == request).count()
     }
 
+    /// The names of all requests so far.
+    pub fn all_requests(&self) -> Vec<String> {
+        self.state.lock().requests.clone()
+    }
+
     /// Reads or changes the fake's state.
     pub fn with<T>(&self, act: impl FnOnce(&mut B) -> T) -> T {
         act(&mut self.state.lock().erp)
