@@ -1,9 +1,11 @@
-//! Tests against a real Odoo 19, with one database per test. They assert on Odoo's tables. `make
+//! Tests against a real Odoo, with one database per test. They assert on Odoo's tables. `make
 //! test-odoo` installs Odoo and runs them.
 
 mod books;
 mod failures;
+mod installation;
 mod lifecycle;
+mod older;
 mod sales;
 mod sequences;
 mod server;

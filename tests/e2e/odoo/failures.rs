@@ -30,7 +30,7 @@ async fn buy_pay_and_refund(tenant: &Tenant<'_>, number: &str) {
 fn lose_commits_of(table: &str) -> String {
     format!(
         "CREATE FUNCTION crash() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NULL; END'; \
-         CREATE CONSTRAINT TRIGGER crash AFTER INSERT ON {table} INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION crash()"
+         CREATE CONSTRAINT TRIGGER crash AFTER INSERT ON public.{table} INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION crash()"
     )
 }
 
@@ -108,30 +108,30 @@ on_both_databases! {
 
     async fn payment_waits_for_a_pending_module_upgrade(world: World) {
         let tenant = Tenant::of(&world);
-        let rename = |from: &str, to: &str| tenant.odoo.database.execute(&format!("ALTER TABLE account_payment RENAME {from} TO {to}"));
-        rename("memo", "not_yet");
+        let rename = |from: &str, to: &str| tenant.odoo.database.execute(&format!("ALTER TABLE public.account_payment RENAME {from} TO {to}"));
+        rename("payment_type", "not_yet");
         buy_pay_and_refund(&tenant, "1").await;
         for _ in 0..5 {
             make_due(&world);
             tenant.relay.step().await;
         }
         assert!(world.count("attempts WHERE detail LIKE '%does not exist%'") > 0);
-        rename("not_yet", "memo");
+        rename("not_yet", "payment_type");
         tenant.deliver().await;
         assert_eq!(tenant.books(), books_of(&["1"]));
     }
 
     async fn cancellation_overtakes_a_failing_payment(world: World) {
         let tenant = Tenant::of(&world);
-        let rename = |from: &str, to: &str| tenant.odoo.database.execute(&format!("ALTER TABLE account_payment RENAME {from} TO {to}"));
+        let rename = |from: &str, to: &str| tenant.odoo.database.execute(&format!("ALTER TABLE public.account_payment RENAME {from} TO {to}"));
         let order_id = tenant.buy("1").await;
         tenant.deliver().await;
-        rename("memo", "not_yet");
+        rename("payment_type", "not_yet");
         tenant.pay(&order_id, "card").await;
         tenant.cancel(&order_id).await;
         tenant.relay.step().await;
         assert_eq!((tenant.odoo.database.count("sale_order WHERE state = 'cancel'"), tenant.odoo.database.count("account_payment")), (1, 0));
-        rename("not_yet", "memo");
+        rename("not_yet", "payment_type");
         tenant.deliver().await;
         assert_eq!(tenant.books()[2], ["web/1 47.36"]);
     }

@@ -1,8 +1,16 @@
-"""The master data of a small company, for `odoo shell`. Prints two API keys and a journal id."""
+"""The master data of a small company, for `odoo shell`. Prints and stores what the tests need of it."""
 
 import json
 
+from odoo.release import version_info
+
 env = self.env  # noqa: F821 (the shell sets it)
+version = version_info[0]
+
+# The default of Odoo 19, and what the guide asks of older versions.
+env.company.tax_calculation_rounding_method = "round_globally"
+if env["sale.order.line"].fields_get(["price_unit"])["price_unit"].get("digits"):
+    env.ref("product.decimal_price").digits = 6
 
 euro = env.ref("base.EUR")
 euro.active = True
@@ -21,15 +29,20 @@ groups = [
     "base.group_partner_manager",
     "account.group_account_invoice",
 ]
-service = env["res.users"].create(
-    {"name": "Order service", "login": "service", "group_ids": [env.ref(group).id for group in groups]}
-)
+groups_field = "group_ids" if version >= 19 else "groups_id"
+user = {"name": "Order service", "login": "service", "email": "service@example.com"}
+service = env["res.users"].create({**user, groups_field: [env.ref(group).id for group in groups]})
+env.ref("base.user_admin").email = "admin@example.com"
 
 
 def key_of(user):
-    return env["res.users.apikeys"].with_user(user).sudo()._generate(None, "tests", None)
+    no_expiry = [None] if version >= 18 else []
+    return env["res.users.apikeys"].with_user(user).sudo()._generate(None, "tests", *no_expiry)
 
 
 bank = env["account.journal"].search([("type", "=", "bank")], limit=1)
-print(json.dumps({"service": key_of(service), "staff": key_of(env.ref("base.user_admin")), "journal": bank.id}))
+keys = {"service": key_of(service), "staff": key_of(env.ref("base.user_admin"))}
+made = json.dumps({**keys, "journal": bank.id, "version": version})
+env["ir.config_parameter"].set_param("order_service.tests", made)
+print(made)
 env.cr.commit()

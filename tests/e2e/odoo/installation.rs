@@ -1,0 +1,143 @@
+//! The Odoo 19 that `need-odoo.sh` has unpacked, on the tests' PostgreSQL. Its apps are installed
+//! once and cached as a dump, and each run adds the master data.
+
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use support::cluster::{Cluster, find_programs};
+use support::ports::free_port;
+use support::wait::until;
+
+const MASTER_DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/odoo/master_data.py");
+const APPS: &str = "sale_management,stock_delivery,mrp";
+/// Runs a program until standard input ends. The kernel closes that when the tests end, however
+/// they end.
+const KEEPER: &str = r#""$@" & read -r _; kill -9 $!; wait"#;
+/// A start takes five seconds on an idle machine; this is a limit for one that hangs.
+const START_LIMIT: Duration = Duration::from_mins(3);
+
+/// A start costs more than many a test, so a process serves one test after another.
+static IDLE: Mutex<Vec<Process>> = Mutex::new(Vec::new());
+
+/// A server for any database. It ends with the tests.
+pub struct Process {
+    port: u16,
+    keeper: Child,
+}
+
+impl Process {
+    /// One that no other test is using.
+    pub fn take() -> Self {
+        let idle = IDLE.lock().expect("no test panics with it").pop();
+        idle.unwrap_or_else(|| Self::start(free_port()))
+    }
+
+    pub fn release(self) {
+        IDLE.lock().expect("no test panics with it").push(self);
+    }
+
+    /// Ends it at once (SIGKILL), and starts it again.
+    pub fn restart(&mut self) {
+        // This closes the keeper's standard input first.
+        self.keeper.wait().expect("the process is ours");
+        *self = Self::start(self.port);
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
+    }
+
+    fn start(port: u16) -> Self {
+        let name = format!("server-{port}");
+        let keeper = with_odoo(Command::new("sh").args(["-c", KEEPER, "keep-odoo"]), "server", &name)
+            .args(["--http-interface=127.0.0.1", "--max-cron-threads=0", &format!("--http-port={port}")])
+            // Odoo would restart itself when it has loaded many databases.
+            .args(["--limit-memory-soft=0", "--limit-memory-hard=0"])
+            .stdin(Stdio::piped())
+            .spawn()
+            .expect("sh starts");
+        let process = Self { port, keeper };
+        let what = format!("Odoo listens; see {}", log(&name).display());
+        until(START_LIMIT, &what, || TcpStream::connect(process.address()).is_ok());
+        process
+    }
+}
+
+/// Creates a database with the apps and the master data, and returns its URL.
+pub fn create_template() -> String {
+    assert!(home().join("stamp").is_file(), "Odoo is not set up; `make test-odoo` does that, and runs the tests");
+    // It is not there at the first run.
+    let _ = fs::remove_dir_all(last_run());
+    fs::create_dir(last_run()).expect("the directory is ours");
+    // Odoo refuses to work as the user postgres.
+    Cluster::shared().execute("CREATE ROLE odoo LOGIN PASSWORD 'odoo'");
+    let name = Cluster::shared().create("OWNER odoo");
+    install_apps(&name);
+    let script = File::open(MASTER_DATA).expect("it is in the repository");
+    run(with_odoo(&mut Command::new("env"), "shell", &name).args(["--database", &name]).stdin(script), &name);
+    Cluster::shared().url(&name)
+}
+
+/// Installing takes minutes, so later runs restore a dump. `need-odoo.sh` deletes it with the Odoo
+/// that made it.
+fn install_apps(database: &str) {
+    let dump = home().join(format!("{APPS}.sql"));
+    let client = |program: &str| {
+        let mut url = reqwest::Url::parse(&Cluster::shared().url(database)).expect("it is a URL");
+        url.set_username("odoo").and(url.set_password(Some("odoo"))).expect("the URL has a host");
+        let mut command = Command::new(find_programs().expect("PostgreSQL is running").join(program));
+        command.arg(format!("--dbname={url}"));
+        command
+    };
+    if dump.is_file() {
+        run(
+            client("psql").args(["--no-psqlrc", "--single-transaction", "--set=ON_ERROR_STOP=1", "--file"]).arg(dump),
+            database,
+        );
+        return;
+    }
+    let install = ["--database", database, "--init", APPS, "--stop-after-init", "--no-http"];
+    run(with_odoo(&mut Command::new("env"), "server", database).args(install), database);
+    // An interrupted run must not leave half a dump.
+    let partial = last_run().join("apps.sql");
+    run(client("pg_dump").args(["--no-owner", "--file"]).arg(&partial), database);
+    fs::rename(partial, dump).expect("the directory is writable");
+}
+
+/// Runs a command that must succeed.
+fn run(command: &mut Command, database: &str) {
+    let done = command.output().expect("the program exists");
+    let errors = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{errors}\n{}", fs::read_to_string(log(database)).unwrap_or_default());
+}
+
+/// Gives a program that runs another one the command line of Odoo's `task`. `name` names its log.
+fn with_odoo<'a>(command: &'a mut Command, task: &str, name: &str) -> &'a mut Command {
+    let url = reqwest::Url::parse(&Cluster::shared().url("postgres")).expect("it is a URL");
+    command
+        .arg(home().join("venv/bin/python"))
+        .args(["-m", "odoo", task, "--db_host=127.0.0.1", "--db_user=odoo", "--db_password=odoo"])
+        .arg(format!("--db_port={}", url.port().expect("the URL has a port")))
+        .stderr(File::options().create(true).append(true).open(log(name)).expect("the directory is ours"))
+        // Else Odoo reads the settings of the developer's own Odoo.
+        .env("HOME", last_run())
+        .env("PYTHONPATH", home().join("package/usr/lib/python3/dist-packages"))
+}
+
+fn log(name: &str) -> PathBuf {
+    last_run().join(format!("{name}.log"))
+}
+
+/// Odoo's files and logs. They stay until the next run.
+fn last_run() -> PathBuf {
+    home().join("last-run")
+}
+
+/// Where `tests/tools/need-odoo.sh` keeps it: beside the directory that Cargo gives the tests.
+fn home() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("odoo")
+}
