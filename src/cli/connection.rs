@@ -20,6 +20,7 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
         return Err(format!("--secret-env must name a variable that begins with {SECRET_PREFIX}").into());
     }
     app::check_connection(config, wanted)?;
+    let before = connection::find(db, tenant, wanted.destination)?;
     let in_doubt = relay::connect(db, wanted)?;
     let waiting = outbox::waiting(db, tenant, wanted.destination)?;
     if wanted.kind == NO_ERP {
@@ -41,8 +42,19 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
         report(format!("restart the service if it was already running when {name} was set"));
     }
     let Some(saved) = connection::find(db, tenant, wanted.destination)? else { return Ok(()) };
+    if let Some(before) = before {
+        print_dropped_mappings(&before, &saved)?;
+    }
     print_operator_settings(&saved)?;
     print_choices(config, &saved);
+    Ok(())
+}
+
+fn print_dropped_mappings(before: &Connection, saved: &Connection) -> Result<(), CliError> {
+    let kept = saved.read_mappings()?;
+    for (source, target) in before.read_mappings()?.all().filter(|(source, _)| kept.get(source).is_none()) {
+        report(printable(&format!("dropped a mapping for the previous ERP: {} to {target}", source.label())));
+    }
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use connector::erp::mapping::Mappings;
+use connector::erp::mapping::{Mappings, Source};
 use diesel::prelude::*;
 
 use crate::db::schema::connections;
@@ -200,7 +200,8 @@ impl Connection {
 }
 
 /// Replaces the connection in the caller's transaction, and closes its circuit breaker. Its mappings
-/// and its pause stay, unless its kind changes. Returns whether the old connection had a different address.
+/// and its pause stay, unless its kind changes; mappings to ids stay only at the same address.
+/// Returns whether the old connection had a different address.
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
     // On SQLite a transaction must begin with a write, so the clock is read afterwards.
     let row = connections::table.find((&wanted.tenant_id, wanted.destination));
@@ -210,6 +211,12 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         .optional())?;
     let now = db.now()?;
     let same_kind = before.as_ref().filter(|before| before.kind == wanted.kind);
+    let address = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
+    let has_moved = before.as_ref().is_some_and(|before| address(before) != address(wanted));
+    let mappings = match same_kind {
+        Some(before) if has_moved => without_ids(&before.read_mappings()?).to_json(),
+        _ => same_kind.unwrap_or(wanted).mappings.clone(),
+    };
     on_db!(db, conn => diesel::insert_into(connections::table).values((
         connections::tenant_id.eq(&wanted.tenant_id),
         connections::destination.eq(wanted.destination),
@@ -217,7 +224,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::url.eq(&wanted.url),
         connections::secret_name.eq(&wanted.secret_name),
         connections::options.eq(&wanted.options),
-        connections::mappings.eq(&same_kind.unwrap_or(wanted).mappings),
+        connections::mappings.eq(&mappings),
         connections::paused_at.eq(same_kind.and_then(|before| before.paused_at)),
         connections::circuit_open_since.eq(before.as_ref().and_then(|before| before.circuit_open_since)),
         connections::stalled_at.eq(before.as_ref().and_then(|before| before.stalled_at)),
@@ -226,8 +233,16 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::created_at.eq(now),
         connections::updated_at.eq(now),
     )).execute(conn))?;
-    let address = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
-    Ok(before.is_some_and(|before| address(&before) != address(wanted)))
+    Ok(has_moved)
+}
+
+/// A product's code means the same in another database, but a tax's id names another record.
+fn without_ids(mappings: &Mappings) -> Mappings {
+    let mut kept = mappings.clone();
+    for (source, _) in mappings.all().filter(|(source, _)| matches!(source, Source::Tax(_))) {
+        kept.set(&source, None);
+    }
+    kept
 }
 
 /// The ERP database named in the options. One Odoo URL may serve several.

@@ -369,6 +369,20 @@ on_either_database! {
         assert_eq!(orders(&odoo).len(), 1);
     }
 
+    async fn another_database_drops_the_mappings_to_ids(world: World) {
+        let odoo = FakeOdoo::start();
+        world.shop();
+        let (codes, all) = (r#"{"sku:OLD":"ABC"}"#, r#"{"sku:OLD":"ABC","tax:19":"14"}"#);
+        set(&world, &Connection { mappings: all.to_owned(), ..connection(&odoo, OPTIONS) });
+        for (database, kept) in [("shop", all), ("other", codes)] {
+            let command = ["erp", "set", "--tenant", TENANT, "--kind", "odoo", "--url", &odoo.url(), "--secret-env", SECRET.0, "--database", database];
+            let output = process::run(world.database().url(), &command, &[SECRET, FAST[0]]);
+            let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text");
+            assert_eq!(said.contains("dropped a mapping for the previous ERP: 19 % tax to 14"), kept == codes, "{said}");
+            assert_eq!(world.rows("SELECT mappings FROM connections"), [json!({"mappings": kept})]);
+        }
+    }
+
     async fn cli_sets_and_checks_an_odoo_connection(world: World) {
         let odoo = FakeOdoo::start();
         world.shop();
