@@ -1,10 +1,13 @@
 //! Checks Odoo's master data and settings against the connection's options, so that `erp check`
 //! finds a mistake before the first order does.
 
+use std::collections::BTreeSet;
+
 use connector::Failure;
 use connector::erp::options::Named;
 use connector::erp::tax;
 use model::json::Json;
+use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::api::records;
@@ -40,7 +43,7 @@ impl Session<'_> {
     pub(super) async fn advice(&self) -> Result<Vec<String>, Failure> {
         let mut advice = self.api.version_advice().await?;
         advice.extend(self.company_advice().await?);
-        advice.extend(Catalogue::fetch(&self.api).await?.choices(self.options));
+        advice.extend(self.open_choices().await?);
         let has_product = |wanted: &str| self.options.sales.skus.all().any(|(kind, _)| kind == wanted);
         if !has_product("rounding") {
             let text = "set a product for rounding lines with --rounding-sku; without one, an order needs attention \
@@ -57,6 +60,37 @@ impl Session<'_> {
             advice.push(text.to_owned());
         }
         Ok(advice)
+    }
+
+    /// A chart of accounts has many rates that a shop never charges, so taxes are listed only for
+    /// rates that a product or an option has.
+    async fn open_choices(&self) -> Result<Vec<String>, Failure> {
+        let mut catalogue = Catalogue::fetch(&self.api).await?;
+        let rates: BTreeSet<Decimal> = catalogue.taxes.iter().map(|tax| tax.rate).collect();
+        let mut unused = Vec::new();
+        for rate in rates.into_iter().filter(|rate| !rate.is_zero()) {
+            let taxes: Vec<i64> = catalogue.taxes.iter().filter(|tax| tax.rate == rate).map(|tax| tax.id).collect();
+            if taxes.len() > 1 && !self.uses_any(&taxes).await? {
+                catalogue.taxes.retain(|tax| tax.rate != rate);
+                unused.push(rate.to_string());
+            }
+        }
+        let mut choices = catalogue.choices(self.options);
+        if !unused.is_empty() {
+            let rates = unused.join(", ");
+            choices
+                .push(format!("no product has a tax of {rates} %; if an order does, the desk asks which one is meant"));
+        }
+        Ok(choices)
+    }
+
+    async fn uses_any(&self, taxes: &[i64]) -> Result<bool, Failure> {
+        if self.options.sales.taxes.iter().any(|Named(_, id)| taxes.contains(&i64::from(*id))) {
+            return Ok(true);
+        }
+        let one = json!({"domain": [["taxes_id", "in", taxes]], "fields": ["id"], "limit": 1});
+        let reply = self.api.call_read_only("product.product", "search_read", &one).await?;
+        Ok(!records(reply, "product.product")?.is_empty())
     }
 
     /// The company that gets the sales.

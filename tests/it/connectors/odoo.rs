@@ -396,6 +396,7 @@ on_either_database! {
         let (done, said) = run(&set);
         let choice = "several taxes of 19 %; choose one, or one for each country: --tax 19=14 ('19%') --tax 19=15 ('19% EU D')";
         assert!(done && said.contains("connected to 'odoo'") && said.contains(choice), "{said}");
+        assert!(said.contains("no product has a tax of 21 %") && !said.contains("21=21"), "{said}");
         assert!(said.contains("set a product for rounding lines with --rounding-sku"), "{said}");
         let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--shipping-sku", "SHIP", "--tax", "EU:0=18", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22"]].concat());
         let rest = "a country may need its own tax of 21 %: --tax NL:21=23 ('21.0% NL VAT')\n";

@@ -308,6 +308,7 @@ impl Odoo {
             ("origin", wanted) => row["sent"][0]["origin"] == *wanted,
             ("ref", any) => any.as_array().is_some_and(|any| any.contains(&row["sent"][0]["ref"])),
             ("invoice_origin", name) => row["sent"][0]["invoice_origin"] == *name,
+            ("taxes_id", Value::Array(taxes)) => taxes.contains(&json!(14)),
             ("res_id", id) => row["res_id"] == *id,
             ("memo", start) => text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%')),
             ("body", part) => text(&row["body"]).contains(text(part)),
