@@ -5,6 +5,7 @@ mod books;
 mod failures;
 mod installation;
 mod lifecycle;
+mod master_data;
 mod older;
 mod sales;
 mod sequences;

@@ -101,7 +101,8 @@ pub(super) async fn products(
     order: &Order,
     options: &Options,
 ) -> Result<HashMap<String, Vec<Product>>, Failure> {
-    let codes: BTreeSet<&str> = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).collect();
+    let mut codes: BTreeSet<&str> = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).collect();
+    codes.extend(options.bundle_sku.as_deref());
     let rows =
         api.search("product.product", json!([["default_code", "in", codes]]), &["default_code", "uom_id"]).await?;
     let mut products = HashMap::<String, Vec<Product>>::new();

@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 use url::Url;
 
 mod api;
+mod bundle;
 mod cache;
 mod cancel;
 mod catalogue;
@@ -213,7 +214,8 @@ impl Session<'_> {
         let products = &products;
         let units = &units;
         let catalogue = &catalogue;
-        let mapping = Mapping { order, products, units, catalogue, options: self.options };
+        let roles = &self.bundle_roles(order, products).await?;
+        let mapping = Mapping { order, products, roles, units, catalogue, options: self.options };
         // Map the lines first, so that an invalid order leaves no customer behind.
         let pricelist = self.pricelist(catalogue, &order.currency).await?;
         let mut rows = mapping.lines()?;
@@ -292,7 +294,8 @@ impl Session<'_> {
         let products = &products;
         let units = &units;
         let catalogue = &catalogue;
-        let mapping = Mapping { order: rounding, products, units, catalogue, options: self.options };
+        let roles = &bundle::Roles::new();
+        let mapping = Mapping { order: rounding, products, roles, units, catalogue, options: self.options };
         let amount = rounding.gross().unwrap_or_default();
         let why = |text: &str| format!("the ERP's {name} lacks a line of {amount} for the rounding: {text}");
         // The ERP has the record by now, so this is no rejection.

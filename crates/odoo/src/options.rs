@@ -21,6 +21,11 @@ pub(super) struct Options {
     #[arg(long = "pricelist", value_name = "CURRENCY=ID")]
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub(super) pricelists: Vec<Named>,
+    /// The code of a service for a bundle's lines that have a price and ship nothing: the parts of a
+    /// kit, or a set that Odoo does not have.
+    #[arg(long, value_name = "CODE")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bundle_sku: Option<String>,
     /// The customers that an order may be assigned to by its e-mail address.
     #[arg(long, value_enum, default_value_t)]
     #[serde(default, skip_serializing_if = "EmailMatch::is_own")]

@@ -16,6 +16,7 @@ use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
 use super::api::Row;
+use super::bundle::{Role, Roles, is_free};
 use super::catalogue::{Catalogue, Product, Units};
 use super::customer::Buyer;
 use super::delivery::instructions;
@@ -35,6 +36,7 @@ pub(super) const COMPUTED_PRICE: &str = "order_line/technical_price_unit";
 pub(super) struct Mapping<'a> {
     pub(super) order: &'a Order,
     pub(super) products: &'a HashMap<String, Vec<Product>>,
+    pub(super) roles: &'a Roles,
     pub(super) units: &'a Units,
     pub(super) catalogue: &'a Catalogue,
     pub(super) options: &'a Options,
@@ -127,12 +129,19 @@ impl Mapping<'_> {
             total: _,
             parent_line_id: _,
             taxes: _,
-            // Part of the line's external id, which the caller adds.
-            line_id: _,
+            // Also part of the line's external id, which the caller adds.
+            line_id,
         } = line;
-        let product = self.product(line)?;
         let named = name.as_deref().or(sku.as_deref()).unwrap_or(kind.as_str());
         let text = [Some(named.to_owned()), attributes(line)].into_iter().flatten().collect::<Vec<_>>().join("\n");
+        let product = match line_id.as_ref().and_then(|id| self.roles.get(id)) {
+            Some(Role::Covered) if is_free(line) => {
+                return Ok(vec![("order_line/display_type", "line_note".to_owned()), ("order_line/name", text)]);
+            }
+            Some(Role::Covered) => self.bundle_service(line)?,
+            Some(Role::Unfit(why)) => return Err(Failure::no_product(line, why.clone())),
+            None => self.product(line)?,
+        };
         let qty = self.units.quantity(*qty, unit, product).map_err(Failure::Rejected)?;
         let taxes = resolver.map_or(Ok(Vec::new()), |resolver| resolver.of_line(line))?;
         let mut row = vec![
@@ -152,6 +161,21 @@ impl Mapping<'_> {
             row.push(("order_line/tax_ids/.id", ids.join(",")));
         }
         Ok(row)
+    }
+
+    /// The product for a line that has a price, and whose goods other lines ship.
+    fn bundle_service(&self, line: &OrderLine) -> Result<&Product, Failure> {
+        let found = self.options.bundle_sku.as_ref().and_then(|code| self.products.get(code));
+        if let Some([service]) = found.map(Vec::as_slice) {
+            return Ok(service);
+        }
+        let text = "other lines of its bundle ship its goods, so its price needs a service; set one with --bundle-sku";
+        // The desk may map a set. A part is also sold on its own, and must stay goods.
+        Err(if line.parent_line_id.is_some() {
+            rejected(text.to_owned())
+        } else {
+            Failure::no_product(line, text.to_owned())
+        })
     }
 
     fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {

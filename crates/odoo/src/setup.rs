@@ -133,8 +133,9 @@ impl Session<'_> {
     }
 
     async fn product_problems(&self) -> Result<Vec<String>, Failure> {
-        let skus = &self.options.sales.skus;
-        let domain = json!([["default_code", "in", skus.all().map(|(_, code)| code).collect::<Vec<_>>()]]);
+        let mut skus: Vec<(&str, &str)> = self.options.sales.skus.all().collect();
+        skus.extend(self.options.bundle_sku.as_deref().map(|code| ("bundle", code)));
+        let domain = json!([["default_code", "in", skus.iter().map(|(_, code)| code).collect::<Vec<_>>()]]);
         let rows = self.api.search("product.product", domain, &["default_code", "type", "invoice_policy"]).await?;
         let problem = |(kind, code): (&str, &str)| {
             let matching: Vec<&Json> = rows.iter().filter(|row| row.text("default_code") == Some(code)).collect();
@@ -149,7 +150,7 @@ impl Session<'_> {
             };
             Some(format!("--{}-sku {code} names {what}", kind.replace('_', "-")))
         };
-        Ok(skus.all().filter_map(problem).collect())
+        Ok(skus.into_iter().filter_map(problem).collect())
     }
 
     async fn journal_problems(&self) -> Result<Vec<String>, Failure> {

@@ -13,14 +13,14 @@ use super::tenant::{connection, secrets};
 use support::conformance::Trial;
 
 const EXEMPT: &str = include_str!("../../payloads/woocommerce/25_vat_exempt_business.json");
-const TAXED: &str = include_str!("../../payloads/woocommerce/26_prices_with_tax.json");
+pub const TAXED: &str = include_str!("../../payloads/woocommerce/26_prices_with_tax.json");
 const ROUNDED_PER_LINE: &str = include_str!("../../payloads/woocommerce/27_tax_rounded_per_line.json");
 
 /// Maps the shop's SKUs to the one product of the master data.
 const SHOP_SETTINGS: &str = r#"{"skus":{"MUG":"MUG-01","TEA":"MUG-01","SHIRT-M":"MUG-01","SHIRT-L":"MUG-01"}}"#;
 
 /// A gateway whose options are the usual ones, with these added or replaced.
-fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {
+pub fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {
     let mut options: Value = serde_json::from_str(&odoo.options()).expect("JSON");
     for (name, value) in more.as_object().expect("an object") {
         options[name] = value.clone();
@@ -30,7 +30,7 @@ fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {
 }
 
 /// The order that the shop's payload becomes after `change`.
-fn order(payload: &str, change: impl FnOnce(&mut Value)) -> Value {
+pub fn order(payload: &str, change: impl FnOnce(&mut Value)) -> Value {
     let mut payload: Value = serde_json::from_str(payload).expect("JSON");
     change(&mut payload);
     let shop = connectors::shop("woocommerce").expect("it is built in");
@@ -46,7 +46,7 @@ fn message(message_type: MessageType, number: u32, document: &Value) -> Outgoing
 }
 
 /// Exports and confirms an order, and returns the id of its sale.
-async fn export(odoo: &Odoo, gateway: &dyn Gateway, order: &Value) -> Result<i64, Failure> {
+pub async fn export(odoo: &Odoo, gateway: &dyn Gateway, order: &Value) -> Result<i64, Failure> {
     let number = odoo.lines("id", "sale_order").len().try_into().expect("there are few");
     let message = message(MessageType::OrderCreated, number, &json!({"order": order}));
     gateway.send(&message).await?;
@@ -228,10 +228,12 @@ async fn documents_are_fit_to_send() {
     assert!(delivery.starts_with(&format!("{carrier} ")) && delivery.contains(internal), "{delivery}");
     let logged = format!("mail_message WHERE model = 'sale.order' AND body LIKE '%{internal}<br>Ordered at: %'");
     assert_eq!(odoo.database.count(&logged), 1);
-    // Staff who change a quantity keep the shop's price.
-    let line = odoo.id(&format!("sale_order_line WHERE product_id = {mug}"));
-    for qty in [3, 2] {
-        write(&odoo, "sale.order.line", line, &json!({"product_uom_qty": qty}));
+    // Staff who change a quantity keep the shop's price. Odoo 17 cannot, as the guide says.
+    if Odoo::version() > 17 {
+        let line = odoo.id(&format!("sale_order_line WHERE product_id = {mug}"));
+        for qty in [3, 2] {
+            write(&odoo, "sale.order.line", line, &json!({"product_uom_qty": qty}));
+        }
     }
     let invoice = invoice(&odoo, sale);
     let printed = odoo.lines("ref, amount_total, narration", &format!("account_move WHERE id = {invoice}"));

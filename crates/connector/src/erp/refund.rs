@@ -173,7 +173,8 @@ type Part<'a> = (&'a OrderLine, Decimal);
 /// Sums amounts by tax rates. Gift cards stay separate, because they are payments and not sales.
 fn by_tax<'a>(amounts: impl Iterator<Item = Part<'a>>) -> Vec<Part<'a>> {
     let mut parts = BTreeMap::new();
-    for (line, amount) in amounts {
+    // A free line must not stand for the others: as a part of a bundle, it may have no product.
+    for (line, amount) in amounts.filter(|(_, amount)| !amount.is_zero()) {
         let rates: Vec<Option<Decimal>> = line.taxes.iter().map(|tax| tax.rate).collect();
         parts.entry((line.kind == LineKind::GiftCard, rates)).or_insert((line, Decimal::ZERO)).1 += amount;
     }

@@ -18,6 +18,7 @@ use super::Goal;
 use super::books::{Books, Kind, Status};
 use super::snapshot::{Origin, Sale, SaleLine};
 use crate::Session;
+use crate::bundle::{Role, Roles};
 use crate::catalogue::{self, Catalogue, Product, Units};
 use crate::options::Options;
 use crate::sale::Mapping;
@@ -123,13 +124,21 @@ impl Position<'_> {
 /// The master data to map an order, in which each line keeps the product that it was sold with.
 pub(super) struct MasterData {
     products: HashMap<String, Vec<Product>>,
+    roles: Roles,
     units: Units,
     catalogue: Catalogue,
 }
 
 impl MasterData {
     pub(super) fn mapping<'a>(&'a self, order: &'a Order, options: &'a Options) -> Mapping<'a> {
-        Mapping { order, products: &self.products, units: &self.units, catalogue: &self.catalogue, options }
+        Mapping {
+            order,
+            products: &self.products,
+            roles: &self.roles,
+            units: &self.units,
+            catalogue: &self.catalogue,
+            options,
+        }
     }
 }
 
@@ -163,13 +172,24 @@ impl Session<'_> {
     /// `order` is the goal's, or a credit note for it.
     pub(super) async fn master_data(&self, goal: &Goal<'_>, sale: &Sale, order: &Order) -> Result<MasterData, Failure> {
         let mut products = catalogue::products(&self.api, order, self.options).await?;
+        let mut roles = self.bundle_roles(order, &products).await?;
         for (line, sold) in goal.order.items.iter().zip(self.pair(&goal.order, sale)) {
-            if let Some((code, sold)) = self.options.sales.skus.code_of(line).zip(sold) {
-                products.insert(code.to_owned(), vec![sold.product.clone()]);
+            let Some(sold) = sold else { continue };
+            let code = self.options.sales.skus.code_of(line).map(str::to_owned);
+            let line_id = line.line_id.clone().unwrap_or_default();
+            if self.options.bundle_sku.as_ref().is_some_and(|code| sold.has_code(code)) {
+                roles.insert(line_id, Role::Covered);
+                // A refund of money alone takes the line's code, and not its id.
+                let unknown = code.filter(|code| !products.contains_key(code));
+                products.extend(unknown.map(|code| (code, vec![sold.product.clone()])));
+            } else {
+                // A line that was sold as goods stays so, but an edit has to fit the kit again.
+                roles.retain(|id, role| *id != line_id || matches!(role, Role::Unfit(_)));
+                products.extend(code.map(|code| (code, vec![sold.product.clone()])));
             }
         }
         let units = Units::fetch(&self.api, order, &products, self.options).await?;
-        Ok(MasterData { products, units, catalogue: Catalogue::fetch(&self.api).await? })
+        Ok(MasterData { products, roles, units, catalogue: Catalogue::fetch(&self.api).await? })
     }
 
     /// A position for each line of the sale.
