@@ -31,6 +31,7 @@ impl Session<'_> {
             other => other,
         })?;
         self.check_rights().await?;
+        self.check_fields().await?;
         self.check_setup().await?;
         let company = self.company().await?;
         let name = company.text("name").unwrap_or_default();

@@ -35,6 +35,7 @@ mod converge;
 mod customer;
 mod delivery;
 mod external_id;
+mod fields;
 mod lock;
 mod lookup;
 mod options;

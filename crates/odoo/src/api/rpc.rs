@@ -55,6 +55,12 @@ impl Api {
         Ok(Some(login))
     }
 
+    /// This version's names for fields of Odoo 19, without those that it can do without.
+    pub(crate) async fn own_names<'a>(&self, model: &str, fields: Vec<&'a str>) -> Result<Vec<&'a str>, Failure> {
+        let Some(login) = self.login().await? else { return Ok(fields) };
+        Ok(fields.into_iter().filter_map(|field| login.dialect.field(model, field)?.split('.').next()).collect())
+    }
+
     fn stored_login(&self) -> MutexGuard<'_, Option<Arc<Login>>> {
         self.shared.login.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -90,7 +96,8 @@ impl Api {
         let call = json!({"service": "object", "method": "execute_kw", "args": args});
         let mut result = self.rpc(model, method, call).await;
         match &mut result {
-            Ok((Reply::Done(returned), _)) => login.dialect.result(model, returned),
+            // `fields_get` is asked in the names of this version, and responds in them.
+            Ok((Reply::Done(returned), _)) if method != "fields_get" => login.dialect.result(model, returned),
             // A database that was set up again has other user ids.
             Err(Failure::Unauthorized(_)) => *self.stored_login() = None,
             _ => {}
