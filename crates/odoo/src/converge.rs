@@ -26,8 +26,10 @@ mod snapshot;
 mod stop;
 mod warning;
 
+pub(super) use books::{DOCUMENT, number_of};
 pub(super) use credit_notes::of_credit_note;
 use snapshot::Sale;
+pub(super) use snapshot::{Price, figure, id_list, is_open};
 pub(super) use warning::Warning;
 
 /// What a sale is to become, and the message that occasions it.

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command};
 use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
-use connector::erp::{Capabilities, Changes, Driver, Gateway, MessageType, Outgoing, Verification, comparison, value};
+use connector::erp::{Capabilities, ChangedSale, Changes, Driver, Gateway, MessageType, Outgoing, Verification, comparison, value};
 use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
@@ -73,6 +73,10 @@ impl Driver for OdooDriver {
     }
 
     fn is_polled(&self) -> bool {
+        true
+    }
+
+    fn reports_books(&self) -> bool {
         true
     }
 
@@ -503,6 +507,10 @@ impl Gateway for Odoo {
 
     async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
         self.session(since).changes(since, after).await
+    }
+
+    async fn sales(&self, references: &[String]) -> Result<Vec<ChangedSale>, Failure> {
+        self.undated_session().sales(references).await
     }
 
     async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {

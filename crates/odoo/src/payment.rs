@@ -11,7 +11,7 @@ use super::api::Reply;
 use super::external_id::ExternalId;
 use super::{SALE, Session, gone, html, is_transient, linked_id, not_visible, state};
 
-const PAYMENT: &str = "account.payment";
+pub(super) const PAYMENT: &str = "account.payment";
 
 impl Session<'_> {
     /// Looks up the posted payment or its note.
@@ -138,6 +138,6 @@ fn outcome_unknown(failure: Failure) -> Failure {
     Failure::Unknown(failure.to_string())
 }
 
-fn memo(sale: &Json, payment: &str) -> String {
+pub(super) fn memo(sale: &Json, payment: &str) -> String {
     format!("{} {payment}", sale.text("name").unwrap_or_default())
 }

@@ -6,7 +6,7 @@
 
 use connector::erp::changes::{Parcel, SoldLine};
 use model::ledger::{
-    ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns, StateEvent,
+    Books, Stop, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns, StateEvent,
 };
 use model::order::OrderLine;
 use rust_decimal::Decimal;
@@ -138,14 +138,17 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
     };
     let is_all_back =
         !sale.returns.is_empty() && lines.iter().all(|(line, sold)| sold.is_none_or(|sold| sold.kept(line).is_zero()));
+    // The goods of an order that is refunded in full are held for good.
+    let is_called_off = facts.ledger.stop() == Some(Stop::Refunded);
+    let never_invoiced = if is_called_off { sale.invoiced_on_release } else { Decimal::ZERO };
     ErpSale {
         is_cancelled: sale.cancelled,
-        is_finished: sale.is_finished,
+        is_finished: sale.is_finished || is_called_off,
         customer_has_goods: !sale.parcels.is_empty() && !is_all_back,
         dispatch: sale.dispatch,
         lines: lines.iter().filter(|line| !is_service(line)).map(goods).collect(),
         other_lines: others.filter(|(_, goods)| !goods.shipped.is_zero() || goods.open > Some(Decimal::ZERO)).collect(),
-        books: sale.books.clone(),
+        books: sale.books.clone().map(|books| Books { to_invoice: books.to_invoice - never_invoiced, ..books }),
         payments: facts.payments.iter().filter_map(payment).collect(),
     }
 }

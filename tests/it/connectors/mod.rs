@@ -5,6 +5,6 @@ mod gateways;
 mod hidden_records;
 mod odoo;
 mod proxy_responses;
-mod sales;
+pub mod sales;
 mod sandbox;
 mod tryton;

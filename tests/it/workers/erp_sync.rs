@@ -28,6 +28,12 @@ async fn sell(world: &World, shop: &Caller, number: u32) {
     ManualRelay::new(world, &[]).step().await;
 }
 
+/// Sells an order and lets it have its first check, after which only a listed change is read.
+async fn sell_and_check(world: &World, odoo: &FakeOdoo) {
+    sell(world, &connect(world, odoo), 1).await;
+    poll(world, odoo, &[]).await;
+}
+
 /// Its sale. A transfer is where it goes, its tracking number, and how much of each line of goods
 /// it holds.
 fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
@@ -86,14 +92,43 @@ on_either_database! {
             assert_eq!(poll(&world, &odoo, &[sale(1, "sale", &[first(number)])]).await, [json!([number, items])]);
         }
         assert_eq!(world.count("orders WHERE fulfilment = 'partly'"), 1);
-        // A return, the rest, and a replacement.
+        // A return, the rest, and one piece too many.
         let all = [first("JD1"), ("internal", "", [0.0, 3.0, 0.0]), ("customer", "JD2,JD3", [2.0, 0.0, 0.3]), ("customer", "JD4", [1.0, 0.0, 0.0])];
         let (rest, service) = (json!([{"lineId": "a", "qty": "2"}, {"lineId": "c", "qty": "300"}]), json!([{"lineId": "d", "qty": "1"}]));
         let mut finished = sale(1, "sale", &all);
         finished["delivery_status"] = json!("full");
         assert_eq!(poll(&world, &odoo, &[finished]).await, [json!(["JD1", items]), json!(["JD2, JD3", rest]), json!(["JD4", service])]);
         assert_eq!(world.count("orders WHERE fulfilment = 'shipped'"), 1);
-        assert_eq!(world.rows("SELECT code FROM issues"), [json!({"code": "goods_returned"})]);
+        let issues = ["excess_delivery", "goods_returned"].map(|code| json!({"code": code}));
+        assert_eq!(world.rows("SELECT code FROM issues ORDER BY code"), issues);
+    }
+
+    async fn a_page_takes_the_same_requests_however_many_sales_it_has(world: World) {
+        let odoo = FakeOdoo::start();
+        let shop = connect(&world, &odoo);
+        let options = r#"{"database":"shop","journals":{"card":6}}"#.to_owned();
+        let connection = Connection { options, ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) };
+        let mut requests = Vec::new();
+        for id in 1..=3 {
+            sell(&world, &shop, id).await;
+            // The sale was read just before this invoice was made, and does not list it.
+            let mut sale = sale(id, "sale", &[]);
+            sale["amount_total"] = json!(20);
+            sale["order_line"] = json!([{"id": id, "product_uom_qty": 2, "price_unit": 10, "price_total": 20}]);
+            let row = json!({"quantity": 2, "price_unit": 10, "price_total": 20, "sale_line_ids": [{"id": id, "order_id": id}]});
+            odoo.with(|odoo| {
+                odoo.changed.push(sale);
+                odoo.documents.push(json!({"id": id, "move_type": "out_invoice", "amount_total": 20, "invoice_line_ids": [row]}));
+                odoo.payments.push(json!({"id": id}));
+            });
+            let before = odoo.all_requests().len();
+            let page = crate::connectors::sales::gateway(&connection).changes(days_ago(&world, 1), 0).await.expect("it is read");
+            requests.push(odoo.all_requests().len() - before);
+            let net_sales: Vec<_> = page.sales.iter().flat_map(|sale| &sale.books).map(|books| books.net_sale(false).to_string()).collect();
+            assert_eq!(net_sales, vec!["20"; requests.len()]);
+        }
+        // The first page also fills the cache.
+        assert_eq!(requests[1], requests[2]);
     }
 
     async fn revoked_key_stops_polls_until_erp_set(world: World) {
@@ -141,14 +176,14 @@ on_either_database! {
 
     async fn shipment_is_found_after_our_clock_was_ahead(world: World) {
         let odoo = FakeOdoo::start();
-        sell(&world, &connect(&world, &odoo), 1).await;
+        sell_and_check(&world, &odoo).await;
         world.database().execute("UPDATE connections SET polled_until = '2999-01-01 12:00:00'");
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
     }
 
     async fn hourly_poll_finds_slowly_committed_shipment(world: World) {
         let odoo = FakeOdoo::start();
-        sell(&world, &connect(&world, &odoo), 1).await;
+        sell_and_check(&world, &odoo).await;
         let hours_ago = |hours| (days_ago(&world, 0) - chrono::TimeDelta::hours(hours)).format("%F %T").to_string();
         for (number, numbered) in [("", 0), ("JD1", 1), ("JD2", 1)] {
             let mut shipped = sale(1, "sale", &[("customer", number, [1.0, 0.0, 0.0])]);
@@ -177,7 +212,7 @@ on_either_database! {
 
     async fn order_resent_after_restore_gets_its_shipment(world: World) {
         let odoo = FakeOdoo::start();
-        sell(&world, &connect(&world, &odoo), 1).await;
+        sell_and_check(&world, &odoo).await;
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 0, "the polls are past it");
         world.database().execute(
             "UPDATE connections SET restored_at = created_at; UPDATE orders SET status = 'accepted'; UPDATE outbox SET state = 'waiting'",

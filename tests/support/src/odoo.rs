@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 mod external_ids;
+mod polled;
 mod totals;
 
 use totals::TAXES;
@@ -100,6 +101,8 @@ pub struct Odoo {
     pub orders: Vec<Value>,
     /// The sales orders that were shipped or cancelled, with their lines and deliveries.
     pub changed: Vec<Value>,
+    /// The invoices and credit notes of `changed`, with their rows.
+    pub documents: Vec<Value>,
     /// How many more pages of `changed` it serves. `None` is unlimited.
     pub pages_left: Option<u8>,
     /// Extra header lines for successful responses.
@@ -221,13 +224,7 @@ impl Odoo {
             },
             "check_object_reference" => self.cached_external_id(sent),
             "get_external_id" => Ok(self.external_ids_of(model, sent)),
-            "web_search_read" if self.pages_left == Some(0) => Ok(json!("too many requests")),
-            "web_search_read" => {
-                self.pages_left = self.pages_left.map(|left| left - 1);
-                let (after, since) = (sent["domain"][0][2].as_u64(), text(&sent["domain"][3][2]));
-                let is_wanted = |sale: &&Value| sale["id"].as_u64() > after && text(&sale["write_date"]) >= since;
-                Ok(json!({"records": self.changed.iter().filter(is_wanted).take(10).collect::<Vec<_>>()}))
-            }
+            "web_search_read" => Ok(self.read_nested(model, &sent["domain"])),
             "load" => self.load(model, sent),
             "read" | "action_post" if model == "account.payment" => {
                 let payment = self.payments.iter_mut().find(|one| one["id"] == sent["ids"][0]).expect("it is there");

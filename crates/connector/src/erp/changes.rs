@@ -58,6 +58,8 @@ pub struct ChangedSale {
     pub dispatch: Dispatch,
     /// Its money, if the driver [reports](super::Driver::reports_books) it.
     pub books: Option<Books>,
+    /// The part of [`Books::to_invoice`] that is never invoiced if the goods stay held.
+    pub invoiced_on_release: Decimal,
     /// The payments that the service has booked for it. `None` if they cannot be read.
     pub payments: Option<Vec<BookedPayment>>,
 }
@@ -175,7 +177,7 @@ impl ChangedSale {
     ) -> Vec<(&'a OrderLine, Option<&'a SoldLine>)> {
         let mut unnamed: Vec<&SoldLine> = self.lines.iter().filter(|sold| sold.line_id.is_none()).collect();
         unnamed.sort_by_key(|sold| sold.id);
-        let products = order.items.iter().filter(|line| line.kind == LineKind::Product && line.sku.is_some());
+        let products = order.items.iter().filter(|line| line.kind == LineKind::Product);
         let with_sold = |line: &'a OrderLine| {
             let by_id = self.lines.iter().find(|sold| sold.line_id.is_some() && sold.line_id == line.line_id);
             let by_sku = || {
@@ -186,7 +188,8 @@ impl ChangedSale {
             };
             (line, by_id.or_else(by_sku))
         };
-        products.map(with_sold).collect()
+        // An ERP may have a line without a SKU as a mere text.
+        products.map(with_sold).filter(|(line, sold)| line.sku.is_some() || sold.is_some()).collect()
     }
 }
 
@@ -260,6 +263,16 @@ mod tests {
             let sale = ChangedSale { lines, ..ChangedSale::default() };
             assert_eq!(sale.match_lines(&order, &mappings)[0].1.is_some(), matches, "{code}");
         }
+    }
+
+    #[test]
+    fn a_line_without_a_sku_matches_by_its_id() {
+        let body = br#"{"customerId":"c","currency":"EUR","items":[{"lineId":"a","sku":"MUG","qty":1}]}"#;
+        let mut order = <Order as model::body::Body>::parse(&model::json::parse(body).unwrap()).unwrap();
+        order.items[0].sku = None;
+        let lines = vec![SoldLine { line_id: Some("a".to_owned()), ..SoldLine::default() }];
+        let sale = ChangedSale { lines, ..ChangedSale::default() };
+        assert!(sale.match_lines(&order, &Mappings::default())[0].1.is_some());
     }
 
     #[test]

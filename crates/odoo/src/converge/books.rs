@@ -15,7 +15,7 @@ use crate::lookup::ids;
 use crate::{Session, linked_id, state};
 
 /// The model of invoices and credit notes.
-pub(super) const DOCUMENT: &str = "account.move";
+pub(crate) const DOCUMENT: &str = "account.move";
 
 const FIELDS: &[&str] = &["name", "state", "move_type", "amount_total", "partner_id", "reversed_entry_id"];
 
@@ -189,7 +189,7 @@ impl Session<'_> {
     }
 }
 
-pub(super) fn number_of(document: &Json) -> Option<String> {
+pub(crate) fn number_of(document: &Json) -> Option<String> {
     document.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned)
 }
 

@@ -110,22 +110,22 @@ pub(super) enum Origin {
 
 /// The price of a line of a sale or an invoice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Price {
+pub(crate) struct Price {
     pub(super) unit: Decimal,
     /// In percent.
     pub(super) discount: Decimal,
     /// Their ids, sorted.
-    pub(super) taxes: Vec<i64>,
+    pub(crate) taxes: Vec<i64>,
 }
 
 impl Price {
-    pub(super) fn of(line: &Json) -> Price {
+    pub(crate) fn of(line: &Json) -> Price {
         let mut taxes = id_list(line, "tax_ids");
         taxes.sort_unstable();
         Price { unit: figure(line, "price_unit"), discount: figure(line, "discount"), taxes }
     }
 
-    pub(super) fn discounted(&self) -> Decimal {
+    pub(crate) fn discounted(&self) -> Decimal {
         self.unit * (Decimal::ONE - self.discount / Decimal::ONE_HUNDRED)
     }
 }
@@ -264,16 +264,16 @@ impl Session<'_> {
     }
 }
 
-fn is_open(record: &Json) -> bool {
+pub(crate) fn is_open(record: &Json) -> bool {
     !["done", "cancel"].contains(&state(record))
 }
 
 /// A quantity or an amount. Odoo's numeric fields are never empty.
-pub(super) fn figure(record: &Json, field: &str) -> Decimal {
+pub(crate) fn figure(record: &Json, field: &str) -> Decimal {
     quantity(record, field).unwrap_or_default().normalize()
 }
 
 /// The ids in a one2many or many2many field.
-pub(super) fn id_list(record: &Json, field: &str) -> Vec<i64> {
+pub(crate) fn id_list(record: &Json, field: &str) -> Vec<i64> {
     records(record, field).iter().filter_map(|id| value::id(id, &[])).collect()
 }
