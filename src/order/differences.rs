@@ -1,7 +1,7 @@
 //! Turns the comparison with the ERP into issues, with advice that follows from its figures. No I/O
 //! and no clock.
 
-use model::ledger::{Books, Comparison, Difference, DifferenceKind, DocumentKind, Ledger, Stop};
+use model::ledger::{Books, Comparison, Difference, DifferenceKind, DocumentKind, Goods, Ledger, Stop};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -167,6 +167,10 @@ pub enum Advice {
     TakeBackOrAdd,
     /// Nothing is sold, and something is invoiced.
     ReverseInvoice,
+    /// Nothing is sold, and more is credited than invoiced.
+    CancelCredit,
+    /// The ERP credits a return by itself, and its refund has a credit note as well.
+    CreditedTwice,
     /// The credit notes exceed the refunds.
     RefundOrCancelCredit,
     /// The refunds exceed the credit notes.
@@ -201,9 +205,16 @@ pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger)
 fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
     let balance = ledger.balance();
     let surplus = books.sum_of(DocumentKind::CreditNote) - balance.credited();
-    let is_explained = (gap + surplus).abs() <= books.tolerance(ledger.order.minor_digits());
+    let tolerance = books.tolerance(ledger.order.minor_digits());
+    let is_explained = (gap + surplus).abs() <= tolerance;
+    let unnamed = |goods: Goods| (goods.returned - goods.credited_returns).max(Decimal::ZERO);
+    let returned: Decimal =
+        ledger.goods().filter_map(|(line, goods)| ledger.order.price_of(line, unnamed(goods))).sum();
+    let is_return = (gap + returned).abs() <= tolerance && returned <= balance.credited() + tolerance;
     match (balance.is_cancelled, is_explained, gap > Decimal::ZERO) {
         (true, _, true) => Advice::ReverseInvoice,
+        (true, _, false) => Advice::CancelCredit,
+        (false, _, false) if is_return => Advice::CreditedTwice,
         (false, true, true) => Advice::AddCredit,
         (false, true, false) if -gap <= balance.refundable() => Advice::RefundOrCancelCredit,
         _ => Advice::UndoChange,
@@ -228,10 +239,18 @@ impl Advice {
                  goods off the order in the shop. Otherwise ship them, or refund their quantities."
             }
             Advice::TakeBackOrAdd => {
-                "Take that off the sale and its delivery, or book its return. If the customer is to pay for it, \
-                 add it to the order in the shop, and remove any line that was added in the ERP."
+                "Book the return of what has left, and take it off the sale and its delivery. If the customer is to \
+                 pay for it, add it to the order in the shop, and remove any line that was added in the ERP."
             }
             Advice::ReverseInvoice => "The order is cancelled: reverse the invoice with a credit note of {gap}.",
+            Advice::CancelCredit => {
+                "The order is cancelled, and {gap} more is credited than invoiced. Cancel or reverse that credit."
+            }
+            Advice::CreditedTwice => {
+                "That is the price of the returned goods, which an ERP credits by itself if it invoices delivered \
+                 quantities. If so, cancel or reverse {gap} of the refund's credit note. If not, take back what was \
+                 changed in the ERP."
+            }
             Advice::RefundOrCancelCredit => {
                 "The credit notes are {gap} higher than the refunds call for. If the customer has yet to get that \
                  money, refund it in the shop, and no second credit note is made. If not, cancel or reverse that credit."
@@ -243,7 +262,10 @@ impl Advice {
                 "Take back what was changed on the sale, its invoices or its credit notes. If a new price is meant, \
                  edit the order in the shop to match; a refund alone would be credited on top."
             }
-            Advice::RestorePayment => "Post it again in the ERP, with the amount that was paid.",
+            Advice::RestorePayment => {
+                "In the ERP, post that payment with the amount that was paid. Its memo must be the sale's number and \
+                 the payment's reference."
+            }
             Advice::MovePayment => {
                 "In the ERP, reset the payment to a draft, choose the invoice's customer, and post it."
             }

@@ -112,12 +112,12 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
             None => sale.edits.has_added_line = false,
         },
         Advice::ReverseInvoice => sale.reverse_postings(),
-        Advice::RefundOrCancelCredit => {
+        Advice::RefundOrCancelCredit | Advice::CancelCredit => {
             sale.edits.credit = 0;
             sale.reverse_postings();
         }
         Advice::AddCredit => sale.edits.credit += whole(difference.gap()),
-        Advice::UndoChange => {
+        Advice::UndoChange | Advice::CreditedTwice => {
             sale.edits = Edits { dropped: sale.edits.dropped, ..Edits::default() };
             sale.reverse_postings();
         }

@@ -81,7 +81,11 @@ impl Session<'_> {
         Ok(names)
     }
 
-    async fn read_sales(&self, domain: &Value, limit: Option<usize>) -> Result<(Vec<Json>, Option<Timestamp>), Failure> {
+    async fn read_sales(
+        &self,
+        domain: &Value,
+        limit: Option<usize>,
+    ) -> Result<(Vec<Json>, Option<Timestamp>), Failure> {
         // Without this right the list is silently incomplete, and the cursor would skip the rest.
         self.check_sees_all_sales().await?;
         let stock_move = json!({"picking_id": {}, "product_id": {}, "state": {}, "quantity": {}, "product_uom_qty": {},

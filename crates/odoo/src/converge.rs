@@ -9,7 +9,7 @@ use connector::erp::{MessageType, Outgoing};
 use connector::outcome::FailureKind;
 use connector::{Failure, Receipt};
 use model::ledger::{Ledger, RefundEntry, Split, Stop};
-use model::order::Order;
+use model::order::{Order, OrderLine};
 use model::refund::Refund;
 use rust_decimal::Decimal;
 
@@ -62,6 +62,13 @@ impl<'a> Goal<'a> {
         self.is(MessageType::OrderReopened) && self.ledger.stop() != Some(Stop::Cancelled)
     }
 
+    /// Whether an amendment leaves a line as it was, and so keeps any price that staff have given it.
+    fn keeps_price(&self, line: &OrderLine) -> bool {
+        let figures = |line: &OrderLine| (line.qty, line.unit_price, line.total);
+        let mut before = self.previous.iter().flat_map(|previous| &previous.items);
+        before.any(|old| old.line_id == line.line_id && old.name == line.name && figures(old) == figures(line))
+    }
+
     /// The refund that the message creates or withdraws.
     fn refund_id(&self) -> Option<&str> {
         self.delivery.content.refund_id.as_deref()
@@ -75,11 +82,6 @@ impl<'a> Goal<'a> {
     /// The shop and Odoo round each document on its own, so amounts this close count as equal.
     fn tolerance(&self) -> Decimal {
         Decimal::new(3, self.order.minor_digits())
-    }
-
-    fn money(&self, amount: Decimal) -> String {
-        let digits = self.order.minor_digits();
-        format!("{:.*} {}", digits as usize, amount.round_dp(digits), self.order.currency)
     }
 }
 
@@ -157,8 +159,13 @@ impl Session<'_> {
         let receipt = if delivery.message_type.is_refund() { Some(credited?) } else { problems.catch(credited)? };
 
         let problem = problems.text();
-        if problem.is_some() || goal.covers_all_lines() {
-            self.warn(sale.open_deliveries(), Warning::Differs, problem.as_deref()).await?;
+        // Goods that differ fail no message: the poll reports them, and sees when they are put right.
+        for difference in self.positions(&goal, &sale).await?.iter().filter_map(lines::difference) {
+            problems.add(difference);
+        }
+        let warning = problems.text();
+        if warning.is_some() || goal.covers_all_lines() {
+            self.warn(sale.open_deliveries(), Warning::Differs, warning.as_deref()).await?;
         }
         self.log_change(&goal, &sale, problem.as_deref()).await?;
         match (problem, receipt) {

@@ -11,7 +11,9 @@ use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command};
 use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
-use connector::erp::{Capabilities, ChangedSale, Changes, Driver, Gateway, MessageType, Outgoing, Verification, comparison, value};
+use connector::erp::{
+    Capabilities, ChangedSale, Changes, Driver, Gateway, MessageType, Outgoing, Verification, comparison, value,
+};
 use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};

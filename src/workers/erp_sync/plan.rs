@@ -6,7 +6,7 @@
 
 use connector::erp::changes::{Parcel, SoldLine};
 use model::ledger::{
-    Books, Stop, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns, StateEvent,
+    Books, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns, StateEvent, Stop,
 };
 use model::order::OrderLine;
 use rust_decimal::Decimal;

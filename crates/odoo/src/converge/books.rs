@@ -108,6 +108,19 @@ impl Books {
         self.counted().find(|document| document.is_of(entry))
     }
 
+    /// The rows for a line in the credit notes of staff.
+    pub(super) fn manual_rows(&self, sale_line: i64) -> impl Iterator<Item = &DocumentRow> {
+        self.counted().filter(|note| note.kind == Kind::Manual).flat_map(move |note| note.rows_of(sale_line))
+    }
+
+    /// The quantity that staff have credited of a line at its invoiced price. A row with another
+    /// price is goodwill, for which they have edited a copy of the invoice.
+    pub(super) fn credited_by_staff(&self, sale_line: i64) -> Decimal {
+        let invoiced = || self.invoices().flat_map(|invoice| invoice.rows_of(sale_line));
+        let rows = self.manual_rows(sale_line).filter(|row| invoiced().any(|charged| charged.price == row.price));
+        rows.map(|row| row.qty).sum::<Decimal>().max(Decimal::ZERO)
+    }
+
     /// The quantity of a line that Odoo counts as invoiced.
     pub(super) fn invoiced(&self, sale_line: i64) -> Decimal {
         self.counted().map(|document| document.sign() * document.qty_of(sale_line)).sum()

@@ -40,13 +40,16 @@ impl<'a> Correction<'a> {
         problems: &mut Problems,
     ) -> Correction<'a> {
         let mut correction = Correction::default();
-        for sold in positions.iter().filter(|position| position.is_followed).map(|position| position.sold) {
+        for position in positions.iter().filter(|position| position.is_followed) {
+            let sold = position.sold;
+            let keeps_price = position.line.is_some_and(|line| goal.keeps_price(line));
             let reserved = reserved.get(&sold.id).copied().unwrap_or_default();
             let mut struck = sale.books.invoiced(sold.id) - reserved - sold.qty;
             let is_repriced = |row: &DocumentRow| {
                 let difference =
                     (row.price.discounted() - sold.price.discounted()) * row.qty.min(sold.qty.max(Decimal::ONE));
-                goal.covers_all_lines() && (difference.abs() > goal.tolerance() || row.price.taxes != sold.price.taxes)
+                let has_new_price = !keeps_price && difference.abs() > goal.tolerance();
+                goal.covers_all_lines() && (has_new_price || row.price.taxes != sold.price.taxes)
             };
             let mut invoiced = standing_rows(sale, sold);
             invoiced.sort_by_key(|(_, rest)| !is_repriced(rest.row));
@@ -87,14 +90,13 @@ impl<'a> Correction<'a> {
         self.rows.iter().map(|reversed| reversed.row.total * reversed.qty / reversed.row.qty).sum()
     }
 
-    /// Deducts credit that the customer has got already, and returns how much. Even if nothing
-    /// remains, the credit note is needed: it keeps Odoo from crediting the goods once more.
-    pub(super) fn offset(&mut self, surplus: Decimal, tolerance: Decimal) -> Decimal {
+    /// Deducts credit that the customer has got already. Even if nothing remains, the credit note
+    /// is needed: it keeps Odoo from crediting the goods once more.
+    pub(super) fn offset(&mut self, surplus: Decimal, tolerance: Decimal) {
         let value = self.value();
         if surplus > tolerance && value > Decimal::ZERO {
             self.covered = if surplus >= value - tolerance { Decimal::ONE } else { surplus / value };
         }
-        value * self.covered
     }
 
     pub(super) fn import_rows(&self) -> Vec<Row> {

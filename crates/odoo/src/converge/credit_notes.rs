@@ -147,7 +147,7 @@ impl Session<'_> {
         let entry = missing.entry;
         let earlier = goal.ledger.refunds.iter().take_while(|other| other.id != entry.id);
         let earlier: Vec<Refund> = earlier.filter_map(RefundEntry::credit).collect();
-        let credit = Refund { amount: missing.amount, items: entry.split.items.clone(), ..entry.refund.clone() };
+        let credit = Refund { amount: missing.amount, items: missing.items.clone(), ..entry.refund.clone() };
         let order = &refund::credited_order(&credit, &earlier, &goal.order)?;
 
         let receipt = if let Some(found) = self.credit_note(entry, order).await? {

@@ -7,13 +7,14 @@
 use std::collections::HashMap;
 
 use connector::erp::MessageType;
-use model::ledger::RefundEntry;
+use model::ledger::{RefundEntry, Stop};
+use model::refund::RefundedLine;
 use rust_decimal::Decimal;
 
 use super::books::{Document, Kind, Status};
 use super::correction::Correction;
 use super::position::Position;
-use super::snapshot::Sale;
+use super::snapshot::{Sale, SaleLine};
 use super::{Goal, Problems};
 
 /// Quantities by the id of the sale's line.
@@ -24,6 +25,8 @@ pub(super) struct Missing<'a> {
     pub(super) entry: &'a RefundEntry,
     /// The refund's credit, less what Odoo has credited already.
     pub(super) amount: Decimal,
+    /// The refund's lines, without the goods that staff have credited.
+    pub(super) items: Vec<RefundedLine>,
     /// What it links to the sale's lines.
     pub(super) links: Pieces,
 }
@@ -54,20 +57,17 @@ pub(super) fn plan<'a>(
     let unassigned = positions.iter().map(|position| (position.sold.id, position.taken_off())).collect();
     let mut planner = Planner { goal, sale, positions, surplus: Decimal::ZERO, unassigned, reserved: Pieces::new() };
     planner.surplus = sale.books.counted().map(|document| planner.lasting_credit(document)).sum();
+    planner.surplus += planner.final_reversals() + planner.unbilled_goods();
 
     // What Odoo has belongs first to its own refund, then to those booked by hand, then to the oldest.
     let mut entries: Vec<&RefundEntry> = goal.ledger.refunds.iter().filter(|entry| entry.credit().is_some()).collect();
     entries.sort_by_key(|entry| (sale.books.note_of(entry).is_none(), entry.id.is_some()));
-    let notes: Vec<Missing<'_>> = entries.into_iter().filter_map(|entry| planner.settle(entry, problems)).collect();
+    let notes: Vec<Missing<'_>> = entries.into_iter().filter_map(|entry| planner.settle(entry)).collect();
 
     let mut correction = Correction::default();
     if !sale.is_cancelled() {
         correction = Correction::of(goal, sale, positions, &planner.reserved, problems);
-        planner.surplus -= correction.offset(planner.surplus, goal.tolerance());
-        // A refund that gets its credit note is not at fault for an older difference.
-        if planner.surplus.abs() > goal.tolerance() && (goal.covers_all_lines() || notes.is_empty()) {
-            problems.add(planner.difference());
-        }
+        correction.offset(planner.surplus, goal.tolerance());
     }
     Plan { notes, correction }
 }
@@ -86,14 +86,44 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// What staff have reversed of the invoices. Odoo offers to invoice it again, but as in the
+    /// comparison nobody is expected to once nothing is left to ship.
+    fn final_reversals(&self) -> Decimal {
+        if self.is_waiting() || !self.sale.open_deliveries().is_empty() {
+            return Decimal::ZERO;
+        }
+        let books = &self.sale.books;
+        let reversed = |sold: &SaleLine| {
+            let qty: Decimal = books.manual_rows(sold.id).map(|row| row.qty).sum();
+            let total: Decimal = books.manual_rows(sold.id).map(|row| row.total).sum();
+            let offered = sold.qty - sold.unbilled() - books.invoiced(sold.id);
+            (total * offered.min(qty).max(Decimal::ZERO)).checked_div(qty)
+        };
+        self.sale.lines.iter().filter_map(reversed).sum()
+    }
+
+    /// The value of the goods that Odoo credits by itself, if refunds without quantities are for them.
+    fn unbilled_goods(&self) -> Decimal {
+        let value = self.value(|position| position.sold.unbilled());
+        let is_refunded = value <= self.goal.ledger.credit_without_goods() + self.goal.tolerance();
+        if is_refunded && !self.is_waiting() { value } else { Decimal::ZERO }
+    }
+
+    /// Whether goods may still get a delivery.
+    fn is_waiting(&self) -> bool {
+        let is_called_off = matches!(self.goal.ledger.stop(), Some(Stop::Refunded | Stop::Cancelled));
+        !self.sale.is_confirmed() || (self.sale.is_stopped() && !is_called_off)
+    }
+
     fn value(&self, qty: impl Fn(&Position<'_>) -> Decimal) -> Decimal {
         self.positions.iter().map(|position| position.value(qty(position))).sum()
     }
 
     /// Sets a refund's credit against what Odoo has. Returns its credit note, if that is to be made.
-    fn settle(&mut self, entry: &'a RefundEntry, problems: &mut Problems) -> Option<Missing<'a>> {
+    fn settle(&mut self, entry: &'a RefundEntry) -> Option<Missing<'a>> {
         let links = self.assign_goods(entry);
         let credit = entry.credited();
+        let items = entry.split.items.clone();
         let beyond_goods = credit - self.value(|position| links[&position.sold.id]);
         let tolerance = self.goal.tolerance();
         if let Some(note) = self.sale.books.note_of(entry) {
@@ -101,7 +131,7 @@ impl<'a> Planner<'a> {
             // An earlier attempt may have ended before the rounding line.
             let lacking = credit - note.total;
             let is_unfinished = note.status == Status::Draft && !lacking.is_zero() && lacking.abs() <= tolerance;
-            return (is_unfinished && self.is_due(entry)).then_some(Missing { entry, amount: credit, links });
+            return (is_unfinished && self.is_due(entry)).then_some(Missing { entry, amount: credit, items, links });
         }
         let available = if self.surplus > tolerance { self.surplus } else { Decimal::ZERO };
         if !self.is_due(entry) {
@@ -109,26 +139,46 @@ impl<'a> Planner<'a> {
             self.reserve(&links);
             return None;
         }
-        let reversed = self.value(|position| self.reversed_by_staff(position, links[&position.sold.id]));
-        let is_covered = available + reversed > Decimal::ZERO && available + reversed >= credit - tolerance;
-        let stays_reversed = self.sale.is_cancelled() || available >= beyond_goods - tolerance;
-        if is_covered && stays_reversed {
+        let mut missing = Missing { entry, amount: credit, items, links };
+        if self.sale.is_cancelled() && self.sale.books.invoices().next().is_some() {
+            let standing: Decimal = self.sale.books.counted().map(|document| document.sign() * document.total).sum();
+            missing.amount = credit.min(standing);
+        } else {
+            self.leave_out_credited_goods(&mut missing);
+            missing.amount = (missing.amount - available).round_dp(self.goal.order.minor_digits());
+        }
+        if missing.amount < credit && missing.amount <= tolerance {
             self.surplus -= beyond_goods;
             return None;
         }
-        self.reserve(&links);
-        if reversed > Decimal::ZERO {
-            self.surplus -= beyond_goods.clamp(Decimal::ZERO, available);
-            problems.add(format!(
-                "the refund of {} has no credit note, because staff have already reversed {} of the invoice; if that was \
-                 for this refund, credit any rest by hand and do not invoice it again, otherwise invoice it again and retry",
-                self.goal.money(credit),
-                self.goal.money(reversed)
-            ));
-            return None;
-        }
+        self.reserve(&missing.links);
         self.surplus -= available;
-        Some(Missing { entry, amount: credit - available, links })
+        Some(missing)
+    }
+
+    /// Takes the goods off a credit note that one by staff has already.
+    fn leave_out_credited_goods(&self, missing: &mut Missing<'_>) {
+        let books = &self.sale.books;
+        for position in self.positions {
+            let sold = position.sold;
+            let Some((line, linked)) = position.line.zip(missing.links.get_mut(&sold.id)) else { continue };
+            // With the whole link, Odoo would invoice this much again.
+            let twice = sold.qty + *linked - books.invoiced(sold.id);
+            let credited = books.credited_by_staff(sold.id).min(twice).min(*linked);
+            let names_goods = |item: &RefundedLine| line.line_id.as_ref() == Some(&item.line_id) && !item.qty.is_zero();
+            let Some(place) = missing.items.iter().position(names_goods).filter(|_| credited > Decimal::ZERO) else {
+                continue;
+            };
+            let value = position.value(credited).round_dp(self.goal.order.minor_digits());
+            *linked -= credited;
+            missing.amount -= value;
+            let item = &mut missing.items[place];
+            item.qty -= (credited * line.qty / position.ordered).round_dp(6);
+            item.amount = item.amount.map(|amount| (amount - value).max(Decimal::ZERO));
+            if item.qty <= Decimal::ZERO {
+                missing.items.remove(place);
+            }
+        }
     }
 
     /// Only a refund's own message makes its credit note, so that one which a clerk has deleted
@@ -152,29 +202,6 @@ impl<'a> Planner<'a> {
     fn reserve(&mut self, links: &Pieces) {
         for (sale_line, qty) in links {
             *self.reserved.entry(*sale_line).or_default() += qty;
-        }
-    }
-
-    /// The quantity that staff have credited from the invoice, and that Odoo would invoice again
-    /// after a credit note which links `linked` more.
-    fn reversed_by_staff(&self, position: &Position<'_>, linked: Decimal) -> Decimal {
-        let books = &self.sale.books;
-        let manual = books.counted().filter(|document| document.kind == Kind::Manual);
-        let reversed: Decimal = manual.map(|document| document.qty_of(position.sold.id)).sum();
-        reversed.min(position.sold.qty + linked - books.invoiced(position.sold.id)).max(Decimal::ZERO)
-    }
-
-    fn difference(&self) -> String {
-        let notes = self.sale.books.counted().filter(|document| document.sign() < Decimal::ZERO);
-        let describe = |note: &Document| {
-            format!("{} of {}", note.number.as_deref().unwrap_or("a draft"), self.goal.money(note.total))
-        };
-        let notes = notes.map(describe).collect::<Vec<_>>().join(", ");
-        let amount = self.goal.money(self.surplus.abs());
-        if self.surplus > Decimal::ZERO {
-            format!("the sale is credited {amount} too much ({notes}); reverse that amount of the credit note")
-        } else {
-            format!("the sale is credited {amount} too little ({notes}); add a credit note to its invoice")
         }
     }
 }

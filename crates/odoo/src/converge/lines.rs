@@ -24,40 +24,35 @@ impl Session<'_> {
         problems: &mut Problems,
     ) -> Result<(), Failure> {
         let known = problems.0.len();
+        let mut has_prices_of_staff = false;
         // New lines first: Odoo cancels a delivery that is empty for a moment.
         if goal.covers_all_lines() || goal.order.items.iter().any(|line| is_refunded_and_missing(goal, sale, line)) {
             let written = self.write_content(goal, sale, problems).await;
-            problems.catch(written)?;
+            has_prices_of_staff = problems.catch(written)? == Some(true);
         }
         let resumes = goal.reopens() || sale.is_stopped();
         self.write_quantities(goal, sale, resumes).await?;
 
         let positions = self.positions(goal, sale).await?;
-        for problem in positions.iter().filter(|position| position.is_followed).filter_map(excess) {
-            problems.add(problem);
-        }
-        for position in positions.iter().filter(|position| position.is_struck) {
-            problems.add(format!(
-                "the sale has {} of '{}' and the order {}, which was left as it is; correct it in the shop or in the ERP",
-                position.sold.qty,
-                position.sold.title(),
-                (position.ordered - position.taken_off()).normalize()
-            ));
-        }
-        // Any other problem explains a different total.
-        if goal.covers_all_lines() && problems.0.len() == known {
+        // Any other problem explains a different total, and so does a change by staff.
+        let is_explained = problems.0.len() > known
+            || has_prices_of_staff
+            || positions.iter().any(|position| difference(position).is_some());
+        if goal.covers_all_lines() && !is_explained {
             problems.catch(self.match_total(goal, sale, &positions).await)?;
         }
         Ok(())
     }
 
-    /// Adds the missing lines, and corrects the texts, prices and taxes of the others.
-    async fn write_content(&self, goal: &Goal<'_>, sale: &mut Sale, problems: &mut Problems) -> Result<(), Failure> {
+    /// Adds the missing lines, and corrects the texts, prices and taxes of the others. Returns
+    /// whether it has kept a price that is not the order's.
+    async fn write_content(&self, goal: &Goal<'_>, sale: &mut Sale, problems: &mut Problems) -> Result<bool, Failure> {
         let order = &goal.order;
         let master_data = self.master_data(goal, sale, order).await?;
         let rows: Vec<_> = order.items.iter().map(master_data.mapping(order, self.options).line_mapper()?).collect();
         let mut added = Vec::new();
         let mut updates = Vec::new();
+        let mut has_kept_price = false;
         for ((line, sold), row) in order.items.iter().zip(self.pair(order, sale)).zip(rows) {
             let is_meant = goal.covers_all_lines() || (sold.is_none() && is_refunded_and_missing(goal, sale, line));
             if !is_meant {
@@ -72,7 +67,14 @@ impl Session<'_> {
                 (_, Err(why)) => {
                     problems.add(format!("{} of '{name}' could not be entered: {why}", line.qty.normalize()));
                 }
-                (Some(sold), Ok(row)) => updates.extend(with_content(sold, row)),
+                (Some(sold), Ok(row)) => {
+                    let mut values = new_content(sold, row);
+                    if goal.keeps_price(line) && !values.contains_key("tax_ids") {
+                        has_kept_price |= values.keys().any(|field| field != "name");
+                        values.retain(|field, _| field == "name");
+                    }
+                    updates.extend((!values.is_empty()).then(|| json!([1, sold.id, values])));
+                }
                 (None, Ok(row)) => {
                     let id = line.line_id.as_ref().map(|id| self.line_id(&goal.delivery.reference, id).to_string());
                     added.push(
@@ -82,7 +84,7 @@ impl Session<'_> {
             }
         }
         if added.is_empty() && updates.is_empty() {
-            return Ok(());
+            return Ok(has_kept_price);
         }
         let write = async {
             if !added.is_empty() {
@@ -92,7 +94,7 @@ impl Session<'_> {
         };
         let written = self.while_unlocked(sale.id, write).await;
         self.refresh(goal, sale).await?;
-        written
+        written.map(|()| has_kept_price)
     }
 
     /// Sets the quantities of the lines and of the open deliveries.
@@ -202,13 +204,17 @@ fn is_refunded_and_missing(goal: &Goal<'_>, sale: &Sale, line: &OrderLine) -> bo
     is_refunded && has_line_ids && sale.lines.iter().all(|sold| sold.origin != origin)
 }
 
-/// The problem of a line of which the customer has, or would get, too much.
-fn excess(position: &Position<'_>) -> Option<String> {
-    let stock = position.sold.stock?;
+/// The warning about a line of which the customer has, or would get, too much or too little.
+pub(super) fn difference(position: &Position<'_>) -> Option<String> {
     let name = position.sold.title();
+    if position.is_struck {
+        let due = (position.ordered - position.taken_off()).normalize();
+        return Some(format!("the sale has {} of '{name}' and the order {due}", position.sold.qty));
+    }
+    let stock = position.sold.stock.filter(|_| position.is_followed)?;
     if stock.kept > position.ordered {
         return Some(format!(
-            "the customer has received {} of '{name}', and the order now has {}; book their return, or undo the edit",
+            "the customer has received {} of '{name}', and the order now has {}",
             stock.kept, position.ordered
         ));
     }
@@ -225,8 +231,8 @@ fn with_quantity(sold: &SaleLine, qty: Decimal) -> Value {
     json!([1, sold.id, values])
 }
 
-/// Odoo's command to give a line the text, price and taxes of a mapped row, unless it has them.
-fn with_content(sold: &SaleLine, row: Row) -> Option<Value> {
+/// The text, price and taxes of a mapped row, as far as the line does not have them.
+fn new_content(sold: &SaleLine, row: Row) -> Map<String, Value> {
     let mut values = Map::new();
     for (column, text) in row {
         let (field, value) = match column {
@@ -246,5 +252,5 @@ fn with_content(sold: &SaleLine, row: Row) -> Option<Value> {
         };
         values.insert(field.to_owned(), value);
     }
-    (!values.is_empty()).then(|| json!([1, sold.id, values]))
+    values
 }

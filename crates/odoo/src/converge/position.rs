@@ -16,7 +16,7 @@ use rust_decimal::Decimal;
 
 use super::Goal;
 use super::books::{Books, Kind, Status};
-use super::snapshot::{Origin, Sale, SaleLine};
+use super::snapshot::{Origin, Sale, SaleLine, Stock};
 use crate::Session;
 use crate::bundle::{Role, Roles};
 use crate::catalogue::{self, Catalogue, Product, Units};
@@ -57,7 +57,7 @@ impl Position<'_> {
         }
         let qty = self.qty_in(entry.split.items.iter().filter(|item| item.amount != Some(Decimal::ZERO)));
         match self.books.note_of(entry) {
-            Some(note) => qty.min(note.qty_of(self.sold.id)),
+            Some(note) => qty.min(note.qty_of(self.sold.id) + self.books.credited_by_staff(self.sold.id)),
             None if entry.id.is_some() => qty,
             None => Decimal::ZERO,
         }
@@ -71,12 +71,33 @@ impl Position<'_> {
     /// The quantity that the line is to have, and that Odoo invoices by.
     pub(super) fn quantity(&self) -> Decimal {
         let wanted = (self.ordered - self.taken_off()).max(self.sold.kept());
-        if !self.is_followed {
+        if self.is_half_written() {
+            wanted
+        } else if !self.is_followed {
             self.sold.qty
         } else if self.goal.is(MessageType::RefundCreated) {
             wanted.min(self.sold.qty)
         } else {
             wanted
+        }
+    }
+
+    /// Whether an earlier attempt has ended after the first of its two
+    /// [writes](Session::write_quantities), and left the line with the quantity to deliver.
+    fn is_half_written(&self) -> bool {
+        let Some(stock) = self.sold.stock.filter(|_| self.goal.delivery.number > 1) else { return false };
+        let open = self.goods(stock, self.ordered).open();
+        self.line.is_some() && self.sold.qty == stock.kept + (open - stock.returning).max(Decimal::ZERO)
+    }
+
+    fn goods(&self, stock: Stock, ordered: Decimal) -> Goods {
+        let credited_returns = |line| self.converted(line, self.goal.ledger.goods_of(line).credited_returns);
+        Goods {
+            ordered,
+            credited: self.qty_in(self.goal.ledger.refunds.iter().flat_map(|entry| &entry.split.items)),
+            credited_returns: self.line.map(credited_returns).unwrap_or_default(),
+            shipped: stock.shipped,
+            returned: stock.shipped - stock.kept + stock.returning,
         }
     }
 
@@ -97,14 +118,7 @@ impl Position<'_> {
     pub(super) fn open(&self, resumes: bool) -> Decimal {
         let Some(stock) = self.sold.stock else { return Decimal::ZERO };
         let quantity = self.quantity();
-        let credited_returns = |line| self.converted(line, self.goal.ledger.goods_of(line).credited_returns);
-        let goods = Goods {
-            ordered: self.ordered.max(quantity + self.taken_off()),
-            credited: self.qty_in(self.goal.ledger.refunds.iter().flat_map(|entry| &entry.split.items)),
-            credited_returns: self.line.map(credited_returns).unwrap_or_default(),
-            shipped: stock.shipped,
-            returned: stock.shipped - stock.kept + stock.returning,
-        };
+        let goods = self.goods(stock, self.ordered.max(quantity + self.taken_off()));
         let given_up = if stock.is_closed && !resumes { self.sold.qty - stock.shipped } else { Decimal::ZERO };
         (goods.open().min(quantity - goods.kept()) - given_up.max(Decimal::ZERO)).max(Decimal::ZERO)
     }
@@ -219,7 +233,7 @@ impl Session<'_> {
                 books,
             };
             let named = position.qty_in(goal.delivery.content.refund.iter().flat_map(|refund| &refund.items));
-            let is_struck = position.is_struck_by_staff();
+            let is_struck = position.is_struck_by_staff() && !position.is_half_written();
             let is_meant = goal.covers_all_lines() || !named.is_zero();
             Position { is_followed: ordered.is_some() && is_meant && !is_struck, is_struck, ..position }
         };

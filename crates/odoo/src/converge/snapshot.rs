@@ -25,6 +25,8 @@ const LINE_FIELDS: &[&str] = &[
     "product_uom_id",
     "product_uom_qty",
     "qty_delivered",
+    "qty_invoiced",
+    "qty_to_invoice",
     "price_unit",
     "discount",
     "tax_ids",
@@ -138,6 +140,8 @@ pub(super) struct SaleLine {
     /// Odoo shows a product as `[code] name`.
     pub(super) product_name: String,
     pub(super) qty: Decimal,
+    /// What Odoo invoices of it as things stand: the ordered quantity, or the delivered one.
+    pub(super) billable: Decimal,
     pub(super) price: Price,
     /// Including tax.
     pub(super) total: Decimal,
@@ -152,6 +156,14 @@ impl SaleLine {
 
     pub(super) fn has_code(&self, code: &str) -> bool {
         self.product_name.starts_with(&format!("[{code}] "))
+    }
+
+    /// The returned or dropped goods that Odoo does not charge for, because it invoices by delivery.
+    pub(super) fn unbilled(&self) -> Decimal {
+        let Some(stock) = self.stock else { return Decimal::ZERO };
+        let undelivered = self.qty - self.billable - stock.open.unwrap_or_default();
+        let for_good = if stock.is_closed { undelivered } else { undelivered.min(stock.shipped - stock.kept) };
+        for_good.max(Decimal::ZERO)
     }
 
     pub(super) fn kept(&self) -> Decimal {
@@ -255,6 +267,7 @@ impl Session<'_> {
                 product: Product::new(linked_id(row, "product_id")?, row, "product_uom_id"),
                 product_name: linked_name(row, "product_id")?.to_owned(),
                 qty: figure(row, "product_uom_qty"),
+                billable: figure(row, "qty_invoiced") + figure(row, "qty_to_invoice"),
                 price: Price::of(row),
                 total: figure(row, "price_total"),
                 stock: (row.text("product_type") == Some("consu")).then(|| Stock::of(row, &moves)),
