@@ -12,6 +12,7 @@ mod generator;
 mod in_memory;
 mod oracle;
 mod shop;
+mod snapshot;
 mod world;
 
 use std::num::NonZero;

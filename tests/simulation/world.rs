@@ -9,7 +9,8 @@ use model::ledger::CancelledBy;
 use crate::erp::Sale;
 use crate::generator::{Event, PRODUCTS, Setup, Step, Webhook};
 use crate::in_memory::{Bug, Service};
-use crate::shop::{PRICES, Shop, Status, time};
+use crate::shop::{Shop, Status};
+use crate::snapshot::time;
 
 pub struct World {
     pub shop: Shop,
@@ -49,20 +50,7 @@ impl World {
         if is_payment_unseen && matches!(event, Event::Edit(..) | Event::DeleteRefund) {
             self.poll_shop();
         }
-        self.in_shop(webhook, |shop, tick| match event {
-            Event::Pay => shop.pay(tick),
-            Event::Edit(product, change) => shop.edit(product, change),
-            Event::ChangeAddress if shop.is_active() => shop.address = tick,
-            Event::RefundAmount(amount) => shop.refund(amount, None, tick),
-            Event::RefundPiece(product) => shop.refund(PRICES[product], Some(product), tick),
-            Event::RefundRest => shop.refund(shop.refundable(), None, tick),
-            Event::DeleteRefund => shop.delete_refund(),
-            Event::Hold if shop.is_active() => shop.status = Status::OnHold,
-            Event::Complete => shop.complete(),
-            Event::CancelInShop => shop.status = Status::Cancelled,
-            Event::Reopen => shop.reopen(),
-            _ => {}
-        });
+        self.in_shop(webhook, |shop, tick| shop.play(event, tick));
         match (event, &mut self.sale) {
             (Event::CancelAtDesk, _) => drop(self.service.cancel(CancelledBy::Operator)),
             (Event::CancelInErp, Some(sale)) => sale.is_cancelled |= sale.invoiced == 0,
