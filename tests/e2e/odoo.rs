@@ -2,11 +2,14 @@
 //! test-odoo` installs Odoo and runs them.
 
 mod books;
+mod differences;
 mod failures;
+mod generated;
 mod installation;
 mod lifecycle;
 mod master_data;
 mod older;
+mod ordinary;
 mod sales;
 mod sequences;
 mod server;

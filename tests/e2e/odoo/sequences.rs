@@ -1,7 +1,6 @@
 //! What a shop's staff do to an order after the sale, from WooCommerce's webhooks to Odoo's books.
 //! A mug costs 12.90, a book 24.00, and shipping 4.90.
 
-use order_service::commands::reopen_order::ReopenOrder;
 use serde_json::json;
 
 use super::shop::{Article, BOOK, MUG, Shop};
@@ -33,10 +32,9 @@ on_postgres! {
         shop.refund("24.00", &[]).await;
         shop.tenant.press("account.move", "action_post");
         shop.edit(&[(MUG, 1)]).await;
-        shop.expect("sale 17.80 1", &["change_rejected"]);
-        assert!(shop.issue_details().contains("24.00 EUR too much"));
+        shop.expect_issue("net_sale_differs", "17.80 EUR in the shop and -6.20 EUR in the ERP");
         shop.tenant.reverse_document();
-        shop.move_to("Hof 2").await;
+        shop.settle().await;
         shop.expect("sale 17.80 1", &[]);
         assert_eq!(shop.tenant.close_books(), "-24.00 24.00 17.80");
     }
@@ -123,7 +121,8 @@ on_postgres! {
         shop.set_status("on-hold").await;
         shop.set_status("processing").await;
         assert_eq!(shop.tenant.sale(), "sale 17.80 1");
-        assert!(shop.issue_details().contains("the sale has 0 of 'BOOK' and the order 1"));
+        shop.expect_issue("short_delivery", "1 of 'BOOK'");
+        assert_eq!(shop.tenant.odoo.database.count("stock_picking WHERE state <> 'cancel' AND note LIKE '%the sale has 0 of%'"), 1);
         shop.edit(&[(MUG, 1)]).await;
         shop.refund("24.00", &[]).await;
         shop.expect("sale 17.80 1", &[]);
@@ -135,6 +134,7 @@ on_postgres! {
         shop.tenant.odoo.staff("stock.warehouse/write", &json!({"ids": [warehouse], "vals": {"delivery_steps": "pick_ship"}}));
         shop.buy(&[(MUG, 3)]).await;
         shop.ship(3).await;
+        shop.expect_agreement();
         shop.edit(&[(MUG, 2)]).await;
         shop.refund("12.90", &[]).await;
         // Two go to the customer, and one back on the shelf.
@@ -176,18 +176,20 @@ on_postgres! {
         assert_eq!(shop.tenant.close_books(), "-12.90 -2.00 43.60");
 
         // Staff cancel it in Odoo, confirm it again and ship it.
+        shop.accept_notifications();
         shop.buy(&[(MUG, 1)]).await;
         shop.tenant.press("sale.order", "action_cancel");
         shop.settle().await;
+        assert_eq!(shop.status(), "cancelled");
         shop.set_status("cancelled").await;
         shop.tenant.press("sale.order", "action_draft");
         shop.tenant.press("sale.order", "action_confirm");
         shop.ship(1).await;
         shop.expect("sale 17.80", &["reopened_in_erp"]);
-        shop.tenant.submit::<ReopenOrder>(&shop.order_id(), &json!({})).await;
         shop.set_status("processing").await;
         shop.expect("sale 17.80", &[]);
         assert_eq!(shop.shown().await["fulfilment"], "shipped");
+        assert_eq!(shop.status(), "completed");
     }
 
     async fn a_change_reaches_what_has_not_left(world: World) {

@@ -1,6 +1,10 @@
 //! A WooCommerce in front of the tenant: it keeps one order, changes it as the shop's staff do, and
 //! sends the webhooks. Each step ends when the service and Odoo have nothing left to do.
 
+use std::collections::HashMap;
+
+use model::time::Timestamp;
+use order_service::store::connection::{Connection, Destination};
 use order_service::workers::inbox::Inbox;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
@@ -9,11 +13,11 @@ use super::tenant::Tenant;
 use support::erp::{Request, http_response};
 use support::relay::{self, FAST};
 use support::scripted::{Behaviour, Scripted};
-use support::woocommerce::{SECRET, Woo, inbox, work};
-use support::world::World;
+use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
+use support::world::{TENANT, World};
 
 const ORDER: &str = include_str!("../../payloads/woocommerce/26_prices_with_tax.json");
-const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
+pub const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
 const SETTINGS: &str = r#"{"since":"2026-12-17","holdUntilPaid":["bacs"]}"#;
 
 /// A product with its price including tax.
@@ -38,11 +42,45 @@ impl Article {
     }
 }
 
+/// An order without goods, with shipping for 4.90, paid by card.
+pub fn new_order(id: u64) -> Value {
+    let mut order: Value = serde_json::from_str(ORDER).expect("JSON");
+    order["id"] = json!(id);
+    for field in ["number", "order_key", "transaction_id"] {
+        order[field] = json!(id.to_string());
+    }
+    order["tax_lines"] = json!([{"rate_id": 19, "rate_percent": 19}, {"rate_id": 7, "rate_percent": 7}]);
+    order["shipping_lines"][0]["taxes"][0]["id"] = json!(19);
+    order
+}
+
+/// Gives an order the totals of its lines.
+pub fn recalculate(order: &mut Value) {
+    let [net, tax] = ["total", "total_tax"].map(|field| {
+        let lists = ["line_items", "shipping_lines"].map(|list| order[list].as_array().expect("a list"));
+        let amounts = lists.into_iter().flatten().map(|line| line[field].as_str().expect("text"));
+        amounts.map(|amount| amount.parse::<Decimal>().expect("an amount")).sum::<Decimal>()
+    });
+    order["total"] = json!((net + tax).to_string());
+    order["total_tax"] = json!(tax.to_string());
+}
+
+/// Lists a refund in an order, and returns it as the API does.
+pub fn add_refund(order: &mut Value, id: i64, time: &Value, amount: &str, goods: &[(Article, i64)]) -> Value {
+    let line = |(article, qty): &(Article, i64)| {
+        let mut line = article.line(-qty);
+        line["meta_data"] = json!([{"key": "_refunded_item_id", "value": article.line_id.to_string()}]);
+        line
+    };
+    order["refunds"].as_array_mut().expect("a list").insert(0, json!({"id": id, "total": format!("-{amount}")}));
+    json!({"id": id, "amount": amount, "date_created_gmt": time, "line_items": goods.iter().map(line).collect::<Value>()})
+}
+
 /// The shop's REST API.
 #[derive(Default)]
 struct Api {
-    order: Value,
-    refunds: Vec<Value>,
+    /// Each order with its refunds, by its id.
+    orders: HashMap<String, (Value, Value)>,
 }
 
 impl Behaviour for Api {
@@ -51,10 +89,19 @@ impl Behaviour for Api {
     }
 
     fn execute(&mut self, request: &Request) -> String {
-        let body = match Self::name(request).strip_prefix(&format!("/wp-json/wc/v3/orders/{}", self.order["id"])) {
-            Some("") => self.order.clone(),
-            Some("/refunds") => json!(self.refunds),
-            _ => json!([self.order]),
+        let path = Self::name(request);
+        let mut parts = path.split('/').skip_while(|part| *part != "orders").skip(1);
+        let known = parts.next().and_then(|id| self.orders.get_mut(id));
+        let body = match (request.method.as_str(), known, parts.next()) {
+            ("POST", Some((order, _)), None) => {
+                order["status"] = serde_json::from_str::<Value>(&request.body).expect("JSON")["status"].take();
+                order.clone()
+            }
+            ("POST", ..) => json!({"id": 1}),
+            (_, Some((order, _)), None) => order.clone(),
+            (_, Some((_, refunds)), Some("refunds")) => refunds.clone(),
+            (_, Some(_), _) => json!([]),
+            (_, None, _) => self.orders.values().take(1).map(|(order, _)| order.clone()).collect(),
         };
         http_response(200, "", &body.to_string())
     }
@@ -69,14 +116,15 @@ impl Behaviour for Api {
 }
 
 pub struct Shop<'a> {
-    world: &'a World,
+    pub world: &'a World,
     woo: Woo,
     api: Scripted<Api>,
     inbox: Inbox,
     pub tenant: Tenant<'a>,
     /// The newest order.
     pub order: Value,
-    /// Counts the webhooks, and gives ids and times.
+    refunds: Vec<Value>,
+    /// Counts the webhooks, and gives ids.
     clock: u32,
 }
 
@@ -93,7 +141,28 @@ impl<'a> Shop<'a> {
             .odoo
             .staff("account.tax/write", &json!({"ids": taxes, "vals": {"price_include_override": "tax_included"}}));
         tenant.create("product.product", &json!({"name": "BOOK", "default_code": "BOOK", "invoice_policy": "order"}));
-        Self { world, woo, api, inbox: inbox(world, &[SECRET, KEY]), tenant, order: Value::Null, clock: 1 }
+        Self {
+            world,
+            woo,
+            api,
+            inbox: inbox(world, &[SECRET, KEY]),
+            tenant,
+            order: Value::Null,
+            refunds: Vec::new(),
+            clock: 1,
+        }
+    }
+
+    /// Lets the service write shipments and cancellations to the shop.
+    pub fn accept_notifications(&self) {
+        let destination = Destination::shop(CHANNEL).expect("it is short");
+        let shop = relay::remote(TENANT, destination, "woocommerce", &format!("http://{}", self.api.address()));
+        relay::set(self.world, &Connection { secret_name: Some(KEY.0.to_owned()), ..shop });
+    }
+
+    /// The status of the newest order, which the service may have changed.
+    pub fn status(&self) -> Value {
+        self.api.with(|api| api.orders[&self.order["id"].to_string()].0["status"].clone())
     }
 
     /// A customer buys this, with shipping for 4.90, and pays by card.
@@ -111,27 +180,15 @@ impl<'a> Shop<'a> {
         self.edit(goods).await;
     }
 
-    fn begin_order(&mut self) {
-        self.order = serde_json::from_str(ORDER).expect("JSON");
-        self.order["id"] = json!(self.clock);
-        for field in ["number", "order_key", "transaction_id"] {
-            self.order[field] = json!(self.clock.to_string());
-        }
-        self.order["tax_lines"] = json!([{"rate_id": 19, "rate_percent": 19}, {"rate_id": 7, "rate_percent": 7}]);
-        self.order["shipping_lines"][0]["taxes"][0]["id"] = json!(19);
-        self.api.with(|api| api.refunds.clear());
+    pub fn begin_order(&mut self) {
+        self.order = new_order(self.clock.into());
+        self.refunds.clear();
     }
 
     /// Gives the order these goods, and presses *Recalculate*.
     pub async fn edit(&mut self, goods: &[(Article, i64)]) {
         self.order["line_items"] = goods.iter().map(|(article, qty)| article.line(*qty)).collect();
-        let [net, tax] = ["total", "total_tax"].map(|field| {
-            let lists = ["line_items", "shipping_lines"].map(|list| self.order[list].as_array().expect("a list"));
-            let amounts = lists.into_iter().flatten().map(|line| line[field].as_str().expect("text"));
-            amounts.map(|amount| amount.parse::<Decimal>().expect("an amount")).sum::<Decimal>()
-        });
-        self.order["total"] = json!((net + tax).to_string());
-        self.order["total_tax"] = json!(tax.to_string());
+        recalculate(&mut self.order);
         self.save().await;
     }
 
@@ -151,38 +208,67 @@ impl<'a> Shop<'a> {
     }
 
     pub async fn refund(&mut self, amount: &str, goods: &[(Article, i64)]) {
-        let line = |(article, qty): &(Article, i64)| {
-            let mut line = article.line(-qty);
-            line["meta_data"] = json!([{"key": "_refunded_item_id", "value": article.line_id.to_string()}]);
-            line
-        };
-        let refund = json!({"id": self.clock, "amount": amount, "date_created_gmt": self.order["date_modified_gmt"],
-            "line_items": goods.iter().map(line).collect::<Value>()});
-        self.api.with(|api| api.refunds.insert(0, refund));
-        let listed = json!({"id": self.clock, "total": format!("-{amount}")});
-        self.order["refunds"].as_array_mut().expect("a list").insert(0, listed);
+        let time = self.next_time();
+        self.refunds.push(add_refund(&mut self.order, self.clock.into(), &time, amount, goods));
         self.save().await;
+    }
+
+    /// The time on the clock of the service and of Odoo.
+    pub fn now(&self) -> Timestamp {
+        let now = self.world.rows("SELECT now() AT TIME ZONE 'UTC' AS now");
+        now[0]["now"].as_str().and_then(|now| now.parse().ok()).expect("a time")
+    }
+
+    /// A time after the order's last change and its parcels: only then is a full refund a return.
+    fn next_time(&self) -> Value {
+        let last = self.order["date_modified_gmt"].as_str().and_then(|time| time.parse().ok()).expect("a time");
+        json!((self.now().max(last) + chrono::TimeDelta::seconds(1)).format("%FT%T").to_string())
     }
 
     /// Sends the order as it is.
     pub async fn save(&mut self) {
         self.clock += 1;
-        self.order["date_modified_gmt"] = json!(format!("2027-01-01T07:{:02}:00", self.clock));
-        self.api.with(|api| api.order = self.order.clone());
-        self.woo.send_order(&self.order).await;
+        self.order["date_modified_gmt"] = self.next_time();
+        self.store(&self.order, &self.refunds);
+        self.send(&self.order).await;
         self.settle().await;
     }
 
+    /// Lets the API return an order with these refunds, which are oldest first.
+    pub fn store(&self, order: &Value, refunds: &[Value]) {
+        let stored = (order.clone(), refunds.iter().rev().cloned().collect());
+        self.api.with(|api| api.orders.insert(order["id"].to_string(), stored));
+    }
+
+    /// Sends a webhook, and lets the inbox process it.
+    pub async fn send(&self, order: &Value) {
+        self.woo.send_order(order).await;
+        work(self.world, &self.inbox).await;
+    }
+
     /// Lets the inbox, the relay and the poll work until none has anything left.
-    pub async fn settle(&self) {
-        let mut messages = None;
-        while messages != Some(self.world.count("outbox")) {
-            messages = Some(self.world.count("outbox"));
-            work(self.world, &self.inbox).await;
+    pub async fn run_workers(&self) {
+        let progress = || {
+            let open = self.world.count("issues WHERE state = 'open'");
+            (self.world.count("outbox"), self.world.rows("SELECT sum(version) FROM orders"), open)
+        };
+        for _ in 0..20 {
             self.tenant.relay.drain(self.world).await;
+            let before = progress();
             assert_eq!(self.tenant.poll().await, None);
+            self.tenant.age_changes();
+            self.inbox.recheck_once().await.expect("the database works");
             work(self.world, &self.inbox).await;
+            if progress() == before {
+                return;
+            }
         }
+        panic!("the service does not come to rest");
+    }
+
+    /// Like [`Shop::run_workers`], and every message must have ended.
+    pub async fn settle(&self) {
+        self.run_workers().await;
         let attempts = self.world.rows("SELECT detail FROM attempts");
         assert_eq!(self.world.count("outbox WHERE state IN ('waiting', 'parked')"), 0, "{attempts:?}");
     }
@@ -212,6 +298,31 @@ impl<'a> Shop<'a> {
     pub fn expect(&self, sale: &str, issues: &[&str]) {
         let open = self.column("code", "issues WHERE state = 'open' AND");
         assert_eq!((self.tenant.sale().as_str(), open.join(" ")), (sale, issues.join(" ")), "{}", self.issue_details());
+    }
+
+    /// Asserts that the order's only open issue has this code and this text.
+    #[track_caller]
+    pub fn expect_issue(&self, code: &str, text: &str) {
+        let details = self.issue_details();
+        assert_eq!(self.column("code", "issues WHERE state = 'open' AND"), [code], "{details}");
+        assert!(details.contains(text), "{details}");
+    }
+
+    /// Asserts that the order agrees with its sale, and has no open issue.
+    #[track_caller]
+    pub fn expect_agreement(&self) {
+        let check = self.world.rows(&format!("SELECT * FROM order_checks WHERE order_id = '{}'", self.order_id()));
+        assert_eq!((self.issue_details().as_str(), &check[0]["verdict"]), ("", &json!("agrees")), "{check:?}");
+    }
+
+    /// Invoices and posts, and returns the documents. The order must agree before and after.
+    pub async fn close_books(&self) -> String {
+        self.settle().await;
+        self.expect_agreement();
+        let documents = self.tenant.close_books();
+        self.settle().await;
+        self.expect_agreement();
+        documents
     }
 
     fn column(&self, column: &str, table: &str) -> Vec<String> {

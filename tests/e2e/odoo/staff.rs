@@ -17,6 +17,17 @@ impl Tenant<'_> {
         self.odoo.staff(&format!("{model}/create"), &json!({"vals_list": [values]}))[0].take()
     }
 
+    /// Changes the newest record of a model that meets an SQL condition.
+    pub fn change(&self, model: &str, condition: &str, values: &Value) {
+        let id = self.odoo.id(&format!("{} WHERE {condition}", model.replace('.', "_")));
+        self.odoo.staff(&format!("{model}/write"), &json!({"ids": [id], "vals": values}));
+    }
+
+    /// Creates goods that are invoiced by `order` or by `delivery`.
+    pub fn create_product(&self, code: &str, policy: &str) -> Value {
+        self.create("product.product", &json!({"name": code, "default_code": code, "invoice_policy": policy}))
+    }
+
     /// Turns on *Lock Confirmed Sales*.
     pub fn lock_sales(&self) {
         let group = |name: &str| {
@@ -25,6 +36,16 @@ impl Tenant<'_> {
         let [users, locks] =
             ["group_user", "group_auto_done_setting"].map(|name| group(name)[0].parse::<i64>().expect("an id"));
         self.odoo.staff("res.groups/write", &json!({"ids": [users], "vals": {"implied_ids": [[4, locks]]}}));
+    }
+
+    /// Takes *Invoicing* from the service's user.
+    pub fn revoke_accounting_right(&self) {
+        let fields =
+            self.odoo.lines("name", "ir_model_fields WHERE model = 'res.users' AND name IN ('group_ids', 'groups_id')");
+        let group = self
+            .odoo
+            .id("res_groups WHERE id IN (SELECT res_id FROM ir_model_data WHERE name = 'group_account_invoice')");
+        self.change("res.users", "login = 'service'", &json!({&fields[0]: [[3, group]]}));
     }
 
     /// The newest sale's state and total, and then each quantity that its warehouse has yet to

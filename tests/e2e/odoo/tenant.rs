@@ -99,7 +99,18 @@ impl<'a> Tenant<'a> {
     /// Polls Odoo for shipments and cancels. Returns why the poll failed.
     pub async fn poll(&self) -> Option<String> {
         poll_erps(self.world, &self.config).await;
-        self.world.rows("SELECT poll_fault FROM connections")[0]["poll_fault"].as_str().map(str::to_owned)
+        self.world.rows("SELECT poll_fault FROM connections WHERE kind = 'odoo'")[0]["poll_fault"]
+            .as_str()
+            .map(str::to_owned)
+    }
+
+    /// Moves Odoo's changes so far out of the polls' overlap. The next poll then reads a sale only if
+    /// it notices a new change.
+    pub fn age_changes(&self) {
+        for table in ["sale_order", "stock_picking", "account_move", "account_payment"] {
+            let age = format!("UPDATE {table} SET write_date = '2020-01-01' WHERE write_date > '2020-01-01'");
+            self.odoo.database.execute(&age);
+        }
     }
 
     /// The warehouse ships so many pieces of a sale. Odoo makes a backorder of the rest.
@@ -151,7 +162,7 @@ pub fn connection(odoo: &Odoo, address: SocketAddr) -> Connection {
     Connection { options: odoo.options(), ..remote(TENANT, Destination::Erp, "odoo", &format!("http://{address}")) }
 }
 
-/// The secrets of a process that holds Odoo's key.
+/// The secrets of a process that holds the keys of Odoo and the shop.
 pub fn secrets() -> Secrets {
-    Secrets::from_iter([(SECRET.0.to_owned(), Odoo::key().to_owned())])
+    Secrets::from_iter([(SECRET.0, Odoo::key()), super::shop::KEY].map(|(name, key)| (name.to_owned(), key.to_owned())))
 }
