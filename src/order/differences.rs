@@ -267,7 +267,7 @@ impl Advice {
                  the payment's reference."
             }
             Advice::MovePayment => {
-                "In the ERP, reset the payment to a draft, choose the invoice's customer, and post it."
+                "In the ERP, cancel the payment, and enter it again for the invoice's customer with the same memo."
             }
         };
         text.replace("{gap}", &money(difference.gap().abs(), ledger))
