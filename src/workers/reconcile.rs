@@ -3,6 +3,7 @@
 //!
 //! If the ERP can list its orders, the list is read first, and each order that it lacks is
 //! confirmed by a lookup. Otherwise every order is looked up, and extra orders cannot be detected.
+//! If it reports its books, these are compared, and only an order without a sale is looked up.
 //!
 //! Orders are read in small pages. No transaction is open during a request to the ERP, and each fix
 //! is a transaction of its own.
@@ -171,8 +172,12 @@ impl Reconciler {
             let page = page.await?;
             let Some(last) = page.last() else { return Ok(summary) };
             after = Some(last.position.clone());
+            let sales = Box::pin(self.compare_books(&page)).await?;
             for orders in page.chunks(self.parallel) {
-                let results = join_all(orders.iter().map(|order| self.compare_order(order, listed.as_ref()))).await;
+                let results = join_all(
+                    orders.iter().map(|order| self.compare_order(order, listed.as_ref(), sales.get(&order.reference))),
+                )
+                .await;
                 for (order, comparison) in orders.iter().zip(results) {
                     match comparison {
                         Ok(result) => {
@@ -228,7 +233,6 @@ impl Reconciler {
             };
             summary.extra = summary.extra.or(Some(0));
             let page_references: Vec<String> = orders.iter().map(|listed| listed.reference.clone()).collect();
-            let books = Box::pin(self.compare_books(&page_references)).await?;
             let known = self.with_db(move |db, tenant, _| local::of_references(db, tenant, &page_references)).await?;
             for listed in orders {
                 // An order may appear twice if the ERP's data changes between pages.
@@ -241,11 +245,7 @@ impl Reconciler {
                         on_event(Event::Found(extra(listed)));
                     }
                     Some(order) => {
-                        let comparison = match &books {
-                            Some(books) => compare::with_books(order, &listed, books.get(&listed.reference).cloned()),
-                            None => compare::listed(order, &listed),
-                        };
-                        if let Comparison::Different(detail) = comparison {
+                        if let Comparison::Different(detail) = compare::listed(order, &listed) {
                             let result = OrderResult {
                                 comparison: Comparison::Different(detail),
                                 erp_reference: listed.erp_reference,
@@ -263,8 +263,16 @@ impl Reconciler {
     }
 
     /// Compares one of our orders, with a lookup if the ERP's list did not contain it.
-    async fn compare_order(&self, order: &Order, listed: Option<&HashSet<String>>) -> Result<OrderResult, Failure> {
+    async fn compare_order(
+        &self,
+        order: &Order,
+        listed: Option<&HashSet<String>>,
+        sale: Option<&books::Sale>,
+    ) -> Result<OrderResult, Failure> {
         let of = |comparison| Ok(OrderResult { comparison, erp_reference: order.erp_reference.clone() });
+        if let Some(sale) = sale {
+            return of(compare::with_books(order, sale));
+        }
         if listed.is_some_and(|listed| listed.contains(&order.reference)) {
             return of(if compare::is_export_pending(order) { Comparison::Pending } else { Comparison::Equal });
         }

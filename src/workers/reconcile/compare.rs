@@ -4,6 +4,7 @@ use crate::connectors::Listed;
 use crate::store::order::Status;
 use crate::workers::reconcile::reexport::ExportState;
 
+use super::books::Sale;
 use super::local::Order;
 
 /// The result of comparing one order.
@@ -87,11 +88,14 @@ pub(super) fn listed(order: &Order, listed: &Listed) -> Comparison {
     from_differences(&differences)
 }
 
-/// Like [`listed`], with the `difference` of the books in place of the total and the lines, which
+/// Compares the state like [`listed`], and the books in place of the total and the lines, which
 /// refunds and edits change.
-pub(super) fn with_books(order: &Order, entry: &Listed, difference: Option<String>) -> Comparison {
-    match (listed(order, &Listed { total: None, lines: None, ..entry.clone() }), difference) {
-        (Comparison::Equal, Some(difference)) => Comparison::Different(difference),
+pub(super) fn with_books(order: &Order, sale: &Sale) -> Comparison {
+    let reference = order.reference.clone();
+    let entry =
+        Listed { reference, erp_reference: None, currency: None, total: None, lines: None, cancelled: sale.cancelled };
+    match (listed(order, &entry), &sale.difference) {
+        (Comparison::Equal, Some(difference)) => Comparison::Different(difference.clone()),
         (other, _) => other,
     }
 }
