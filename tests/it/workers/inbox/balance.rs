@@ -126,6 +126,39 @@ on_either_database! {
         deleted_refund_is_never_booked(&world, Step::Busy("1")).await;
     }
 
+    async fn a_refund_booked_by_hand_before_the_payment_moves_no_money(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = poll::connect(&world, &api);
+        connect_sandbox(&world, TENANT);
+        let by_transfer = |hour, status, quantity| {
+            let mut order = with_refund(mugs(hour, status, quantity), "5.00");
+            order["payment_method"] = json!("bacs");
+            order
+        };
+        let mut unpaid = by_transfer(7, "on-hold", 2);
+        unpaid["date_paid_gmt"] = Value::Null;
+        save(&world, &shop, &unpaid).await;
+        assert_eq!(codes(&world), ["refund_awaiting_details"]);
+        close(&world).await;
+        save(&world, &shop, &by_transfer(8, "processing", 2)).await;
+        assert_settled(&world, 15, 2);
+        save(&world, &shop, &by_transfer(9, "processing", 3)).await;
+        assert_eq!(stored_ledger(&world).payment_due(), Some(10.into()));
+    }
+
+    async fn a_refund_that_waits_for_its_lines_is_not_asked_for_again(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = poll::connect(&world, &api);
+        connect_sandbox(&world, TENANT);
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        save(&world, &shop, &mugs(9, "cancelled", 2)).await;
+        assert_eq!(codes(&world), ["paid_not_refunded"]);
+        save(&world, &shop, &with_refund(mugs(10, "refunded", 2), "20.00")).await;
+        assert_eq!(codes(&world), ["refund_awaiting_details"]);
+        save(&world, &shop, &mugs(11, "cancelled", 2)).await;
+        assert_eq!(codes(&world), ["paid_not_refunded"], "the shop has deleted the refund");
+    }
+
     async fn deleting_the_refund_of_an_unexported_order_needs_no_operator(world: World) {
         let api = Scripted::<Api>::start();
         let shop = poll::connect(&world, &api);
