@@ -13,6 +13,8 @@ use support::process;
 use support::relay::{ManualRelay, poll_erps, relay_config, remote, set};
 use support::world::{TENANT, World, on_either_database};
 
+mod check;
+
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
     let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read", "operations:manage"]);
     set(world, &Connection { options: OPTIONS.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
