@@ -81,6 +81,11 @@ impl Sale {
         self.total() - self.credited()
     }
 
+    /// What the sale would come to without the edits and postings of staff.
+    pub fn net_as_sent(&self) -> i64 {
+        price(self.ordered) - self.credit_notes.values().map(|note| note.amount).sum::<i64>()
+    }
+
     fn total(&self) -> i64 {
         let struck: i64 = PRODUCTS.iter().map(|&product| self.edits.struck[product] * PRICES[product]).sum();
         price(self.ordered) - struck - self.edits.discount + i64::from(self.edits.has_added_line) * PRICE_OF_ADDED_LINE

@@ -55,6 +55,10 @@ fn difference(shop: &Shop, sale: Option<&Sale>) -> Option<Difference> {
             (keeps_goods && shop.refunds.is_empty(), Difference::TooManyGoods),
         ]);
     };
+    // An edit in the ERP can happen to equal an unpaid rest. That is two differences, not none.
+    if sale.net() != sale.net_as_sent() {
+        return Some(Difference::Money);
+    }
     let is_leaving = sale.ready() != [0, 0];
     if price_paid <= 0 {
         return first([(sale.net() != price_paid, Difference::Money), (is_leaving, Difference::TooManyGoods)]);

@@ -136,11 +136,10 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
             same_customer: booked.is_none_or(|booked| booked.same_customer),
         })
     };
-    let is_all_back =
-        !sale.returns.is_empty() && lines.iter().all(|(line, sold)| sold.is_none_or(|sold| sold.kept(line).is_zero()));
     // The goods of an order that is refunded in full are held for good.
     let is_called_off = facts.ledger.stop() == Some(Stop::Refunded);
     let never_invoiced = if is_called_off { sale.invoiced_on_release } else { Decimal::ZERO };
+    let is_all_back = !sale.returns.is_empty() && sale.lines.iter().all(|sold| sold.goods(None).kept().is_zero());
     ErpSale {
         is_cancelled: sale.cancelled,
         is_finished: sale.is_finished || is_called_off,

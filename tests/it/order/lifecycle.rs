@@ -145,6 +145,18 @@ fn check<Case: Copy + Debug>(table: &[Row<Case>], cases: &[Case], result: impl F
 }
 
 #[test]
+fn a_cancelled_sale_is_not_followed_while_the_customer_has_a_removed_line() {
+    let case =
+        ErpCase { sale: Sale::CancelledLate, state: OrderState::Confirmed, refunds: Refunds::None, is_current: true };
+    let mut sale = ChangedSale { returns: vec!["IN/1".to_owned()], ..case.changed_sale() };
+    let removed = SoldLine { id: 99, line_id: Some("removed".to_owned()), ..sale.lines[0].clone() };
+    sale.lines[0].returned = Decimal::ONE;
+    assert_eq!(describe(&sale, &case.facts()), "return 1 cancel");
+    sale.lines.push(removed);
+    assert_eq!(describe(&sale, &case.facts()), "return 1 !cancelled_after_shipping");
+}
+
+#[test]
 fn every_state_of_the_shop_has_exactly_one_result() {
     let mut cases = Vec::new();
     for (shop, ours) in pairs(Shop::ALL, Ours::ALL) {

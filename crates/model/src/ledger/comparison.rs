@@ -57,7 +57,9 @@ pub struct ErpGoods {
 }
 
 impl ErpGoods {
-    fn kept(&self) -> Decimal {
+    /// What the customer has.
+    #[must_use]
+    pub fn kept(&self) -> Decimal {
         self.shipped - self.returned
     }
 
@@ -278,6 +280,8 @@ impl Ledger {
     fn compare_net_sale(&self, sale: &ErpSale<'_>) -> Option<Difference> {
         let books = sale.books.as_ref()?;
         let ours = self.balance().net_sale()?;
+        // A shop lets staff reduce a refunded order below its refunds, and nothing of that is booked then.
+        let ours = if books.documents.is_empty() { ours.max(Decimal::ZERO) } else { ours };
         let theirs = books.net_sale(sale.is_finished);
         ((ours - theirs).abs() > books.tolerance(self.order.minor_digits()))
             .then(|| Difference::between(DifferenceKind::NetSale, None, ours, theirs))

@@ -167,3 +167,63 @@ fn an_abandoned_order_stays_abandoned() {
         assert_eq!(OrderState::Abandoned.apply(event), Err(Rejection::WrongState(OrderState::Abandoned)));
     }
 }
+
+/// A sale that has the book on its delivery, these mugs, and nothing invoiced of its net sale.
+fn sale(ledger: &Ledger, [shipped, returned, open, net_sale]: [i64; 4]) -> ErpSale<'_> {
+    let book = ErpGoods { open: Some(Decimal::ONE), ..ErpGoods::default() };
+    let mugs = ErpGoods { shipped: shipped.into(), returned: returned.into(), open: Some(open.into()), ..book };
+    let total = net_sale.into();
+    ErpSale {
+        dispatch: Dispatch::Open,
+        lines: ledger.order.items.iter().zip([mugs, book]).collect(),
+        books: Some(Books { total, to_invoice: total, reversed: Decimal::ZERO, documents: Vec::new() }),
+        ..ErpSale::default()
+    }
+}
+
+fn gaps(comparison: &Comparison) -> String {
+    let gaps = comparison.differences.iter().map(|difference| format!("{} {}", difference.kind, difference.gap()));
+    gaps.collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn the_comparison_reports_what_the_ledger_does_not_explain() {
+    // Mugs that are shipped, returned and open in the ERP, and its net sale.
+    for (steps, erp, expected) in [
+        ("pay 100", [0, 0, 8, 100], ""),
+        ("pay 100", [0, 0, 8, 95], "net_sale -5"),
+        ("pay 100", [0, 0, 7, 90], "shortfall -1, net_sale -10"),
+        ("pay 100, ship 8", [9, 0, 0, 100], "excess 1"),
+        ("pay 100, ship 8", [9, 1, 0, 100], ""),
+        ("pay 100, ship 8, refund 10 mug 1", [8, 0, 0, 90], ""),
+        ("pay 100, refund 10 mug 1", [0, 0, 8, 90], "excess 1"),
+        ("pay 100, refund 10", [0, 0, 7, 90], "shortfall -1"),
+        ("pay 100, ship 8, return 1", [8, 1, 0, 100], "unsettled_return 0"),
+        ("pay 100, ship 8, return 1, refund 10", [8, 1, 0, 90], ""),
+        ("edit 7 1, ship 7, edit 8 1", [8, 1, 0, 100], "shortfall -1"),
+        ("edit 7 1, ship 7, edit 8 1, refund 10", [8, 1, 0, 90], ""),
+        ("pay 100, hold", [0, 0, 8, 100], "not_stopped 0"),
+        ("pay 100, cancel", [0, 0, 8, 100], "active_sale 0"),
+    ] {
+        let ledger = play(steps).unwrap();
+        assert_eq!(gaps(&ledger.compare(&sale(&ledger, erp))), expected, "{steps}: {erp:?}");
+    }
+}
+
+#[test]
+fn rounding_and_a_missing_invoice_are_no_difference_but_a_lasting_reversal_is() {
+    let ledger = play("pay 100").unwrap();
+    for (invoiced, reversed, is_finished, expected) in [
+        ("100.01", 0, true, ""),
+        ("100.1", 0, true, "net_sale 0.1"),
+        ("100", 30, false, ""),
+        ("100", 30, true, "net_sale -30"),
+    ] {
+        let books = Some(parse(&format!(
+            r#"{{"total":100,"toInvoice":{reversed},"reversed":{reversed},"documents":[
+            {{"kind":"invoice","posted":true,"total":{invoiced}}},
+            {{"kind":"credit_note","posted":false,"total":{reversed}}}]}}"#
+        )));
+        assert_eq!(gaps(&ledger.compare(&ErpSale { is_finished, books, ..ErpSale::default() })), expected);
+    }
+}
