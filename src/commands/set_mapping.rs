@@ -28,7 +28,7 @@ crate::body! {
     /// The body of the command.
     struct Mapping {
         /// What to map, such as `sku:MUG-01`, `line:fee` or `tax:DE:19`.
-        source: Text<1, 300>,
+        source: Text<1, 500>,
         /// The ERP's product code or tax id. Without it, the mapping is removed.
         target: Option<Text<1, 255>>,
         /// The reason, for the audit log.

@@ -204,6 +204,7 @@ fn anonymize_line(line: OrderLine) -> OrderLine {
         parent_line_id: line.parent_line_id,
         kind: line.kind,
         sku: line.sku,
+        variant_id: line.variant_id,
         name: line.name,
         qty: line.qty,
         unit: line.unit,

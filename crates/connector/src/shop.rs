@@ -80,6 +80,12 @@ pub trait ShopConnector: Send + Sync {
     fn notifier(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn ShopGateway>, Failure>;
 }
 
+/// The `variantId` of a shop's variation. Frozen: mappings are stored under it.
+#[must_use]
+pub fn variant_id(channel: &str, id_in_shop: &str) -> String {
+    format!("{channel}#{id_in_shop}")
+}
+
 /// An HTTP request from a shop.
 pub struct Webhook<'a> {
     /// Looks up a header by its lower-case name.

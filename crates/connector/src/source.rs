@@ -1,4 +1,4 @@
-//! The source of a mapping to the ERP: a SKU, a kind of line or a tax rate.
+//! The source of a mapping to the ERP: a SKU, a variant, a kind of line or a tax rate.
 
 use std::fmt;
 
@@ -13,11 +13,14 @@ pub(crate) const EU_SCOPE: &str = "EU";
 /// The scope of a choice for exports, as in `--tax EXPORT:0=11`.
 pub(crate) const EXPORT_SCOPE: &str = "EXPORT";
 
-/// What a mapping maps. Its stored form is `sku:MUG-01`, `line:fee` or `tax:DE:19`.
+/// What a mapping maps. Its stored form is `sku:MUG-01`, `variant:SHIRT (web#231)`, `line:fee`
+/// or `tax:DE:19`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     /// A shop's SKU, to a product code.
     Sku(String),
+    /// One variant, named by its SKU and its id, to a product code.
+    Variant(String),
     /// All lines of a kind other than goods, to a product code.
     Line(LineKind),
     /// A tax rate, named as in `--tax`, to the id of a tax.
@@ -25,12 +28,24 @@ pub enum Source {
 }
 
 impl Source {
-    /// What selects the product of a line. `None` for goods without a SKU.
+    /// What selects the product of a line. `None` for goods without a SKU or a variant.
     #[must_use]
     pub fn of_line(line: &OrderLine) -> Option<Source> {
         match line.kind {
-            LineKind::Product => line.sku.clone().map(Source::Sku),
+            LineKind::Product => Source::of_goods(line.sku.as_deref(), line.variant_id.as_deref()),
             kind => Some(Source::Line(kind)),
+        }
+    }
+
+    /// What selects the product of goods. The mapping of a SKU never covers a variant, because a
+    /// shop reports the parent's SKU for every variant that has none.
+    #[must_use]
+    pub fn of_goods(sku: Option<&str>, variant_id: Option<&str>) -> Option<Source> {
+        match (sku, variant_id) {
+            (Some(sku), Some(id)) => Some(Source::Variant(format!("{sku} ({id})"))),
+            (None, Some(id)) => Some(Source::Variant(id.to_owned())),
+            (Some(sku), None) => Some(Source::Sku(sku.to_owned())),
+            (None, None) => None,
         }
     }
 
@@ -40,6 +55,7 @@ impl Source {
         let (kind, name) = text.split_once(':').filter(|(_, name)| !name.is_empty())?;
         match kind {
             "sku" => Some(Source::Sku(name.to_owned())),
+            "variant" => Some(Source::Variant(name.to_owned())),
             "line" => LineKind::from_text(name).filter(|kind| *kind != LineKind::Product).map(Source::Line),
             "tax" => parse_tax(name).ok().map(|_| Source::Tax(name.to_owned())),
             _ => None,
@@ -50,7 +66,7 @@ impl Source {
     #[must_use]
     pub fn accepts(&self, target: &str) -> bool {
         match self {
-            Source::Sku(_) | Source::Line(_) => !target.trim().is_empty(),
+            Source::Sku(_) | Source::Variant(_) | Source::Line(_) => !target.trim().is_empty(),
             Source::Tax(_) => target.parse::<u32>().is_ok_and(|id| id > 0),
         }
     }
@@ -60,6 +76,7 @@ impl Source {
     pub fn label(&self) -> String {
         match self {
             Source::Sku(sku) => format!("SKU {sku}"),
+            Source::Variant(name) => format!("variant {name}"),
             Source::Line(kind) => format!("{} lines", kind.as_str().replace('_', " ")),
             Source::Tax(name) => match split_tax(name) {
                 (Some(scope), rate) => format!("{rate} % tax ({scope})"),
@@ -73,6 +90,7 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Source::Sku(sku) => write!(f, "sku:{sku}"),
+            Source::Variant(name) => write!(f, "variant:{name}"),
             Source::Line(kind) => write!(f, "line:{kind}"),
             Source::Tax(name) => write!(f, "tax:{name}"),
         }
@@ -102,7 +120,9 @@ mod tests {
 
     #[test]
     fn sources_round_trip() {
-        for text in ["sku:MUG-01", "sku:a:b c", "line:gift_card", "tax:19", "tax:DE:5.5", "tax:EU:0"] {
+        for text in
+            ["sku:MUG-01", "sku:a:b c", "variant:A (web#1)", "line:gift_card", "tax:19", "tax:DE:5.5", "tax:EU:0"]
+        {
             assert_eq!(Source::from_text(text).map(|source| source.to_string()).as_deref(), Some(text));
         }
         for text in ["", "sku:", "MUG-01", "line:product", "line:freight", "tax:high", "tax:XX:19", "unit:KGM"] {

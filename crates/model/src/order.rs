@@ -109,6 +109,9 @@ crate::body! {
         /// The stock keeping unit; several lines may have the same. A product line needs `sku` or
         /// `name`.
         sku: Option<Text<1, 255>>,
+        /// Tells apart variants that may share a SKU, such as sizes. It is unique among all shops of
+        /// the tenant: `woocommerce/sk#231`. A mapping to the ERP then covers only this variant.
+        variant_id: Option<Text<1, 200>>,
         /// The name shown to the customer.
         name: Option<Text<0, 500>>,
         /// The quantity: at most 9 digits before and 6 after the point.

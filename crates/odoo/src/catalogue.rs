@@ -119,7 +119,7 @@ pub(super) async fn products(
 pub(super) async fn candidates(api: &Api, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
     let types: &[&str] = match source {
         Source::Tax(name) => return Ok(tax::candidates(&Catalogue::fetch(api).await?.taxes, name)),
-        Source::Sku(_) => &["consu", "service"],
+        Source::Sku(_) | Source::Variant(_) => &["consu", "service"],
         Source::Line(_) => &["service"],
     };
     let domain = json!([

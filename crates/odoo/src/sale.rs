@@ -121,6 +121,8 @@ impl Mapping<'_> {
             name,
             qty,
             unit,
+            // Selects the product.
+            variant_id: _,
             // Appended to the description.
             attributes: _,
             // Used for the unit price and the taxes.

@@ -85,6 +85,7 @@ fn negative(credit: &CreditNote) -> Order {
         OrderLine {
             kind: LineKind::Product,
             sku: None,
+            variant_id: None,
             name: Some(if returns_goods(line) {
                 format!("{} × {name}", line.qty.normalize())
             } else {

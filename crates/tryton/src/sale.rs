@@ -125,6 +125,8 @@ impl LineMapping<'_, '_> {
             unit_price: _,
             total: _,
             parent_line_id: _,
+            // Selects the product.
+            variant_id: _,
             // Becomes the line's note.
             attributes: _,
             // Not sent: Tryton keeps the order of the lines.

@@ -17,6 +17,8 @@ pub(super) struct Line {
     pub(super) parent: Option<String>,
     pub(super) kind: LineKind,
     pub(super) sku: Option<String>,
+    /// The shop's id of the variation.
+    pub(super) variation: Option<String>,
     pub(super) name: Option<String>,
     pub(super) quantity: Decimal,
     pub(super) total: Decimal,
@@ -92,6 +94,7 @@ fn common(of: &Json, name: &str) -> Line {
         parent: None,
         kind: LineKind::Product,
         sku: None,
+        variation: None,
         name: text(of, name).map(Into::into),
         quantity: Decimal::ONE,
         total: Decimal::ZERO,
@@ -120,7 +123,15 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
     });
     let sku = sku(of, settings);
     let attributes = chosen.collect();
-    let goods = Line { quantity, sku, attributes, parent: parent(of), total: total.max(Decimal::ZERO), ..line };
+    let goods = Line {
+        quantity,
+        sku,
+        variation: variation(of),
+        attributes,
+        parent: parent(of),
+        total: total.max(Decimal::ZERO),
+        ..line
+    };
     // A coupon of 100 % can leave a cent below zero.
     if total >= -unit {
         return Ok(vec![goods]);
@@ -136,8 +147,11 @@ fn parent(of: &Json) -> Option<String> {
 }
 
 pub(super) fn sku(line: &Json, settings: &Settings) -> Option<String> {
-    let ids = ["variation_id", "product_id"].into_iter().filter_map(|name| id_in(line, name));
-    settings.mapped_sku(text(line, "sku").map(String::from), ids)
+    settings.mapped_sku(text(line, "sku").map(String::from), variation(line), id_in(line, "product_id"))
+}
+
+pub(super) fn variation(line: &Json) -> Option<String> {
+    id_in(line, "variation_id").filter(|id| id != "0")
 }
 
 /// Sets the rate of each tax, in percent. The shop omits a rate or reports 0 after concurrent

@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use connector::shop::variant_id;
 use model::body::{Body, Kind, is_country};
 use model::json::Json;
 use model::order::Order;
@@ -63,7 +64,7 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         },
         "customerId": customer,
         "currency": text(shop, "currency"),
-        "items": lines.iter().map(item).collect::<Vec<_>>(),
+        "items": lines.iter().map(|line| item(line, channel)).collect::<Vec<_>>(),
         "totals": totals.to_json(),
         "discounts": list(shop, "coupon_lines").into_iter().map(discount).collect::<Vec<_>>(),
         "billingAddress": address(billing, None),
@@ -89,13 +90,14 @@ fn payment(shop: &Json, settings: &Settings) -> Value {
     filled(payment)
 }
 
-fn item(line: &Line) -> Value {
+fn item(line: &Line, channel: &str) -> Value {
     let tax = |tax: &Tax| json!({ "rate": tax.rate.map(|rate| rate.to_string()), "amount": tax.amount.to_string() });
     json!({
         "lineId": line.id,
         "parentLineId": line.parent,
         "kind": line.kind.as_str(),
         "sku": line.sku,
+        "variantId": line.variation.as_ref().map(|id| variant_id(channel, id)),
         "name": line.name,
         "qty": line.quantity.to_string(),
         "total": line.total.to_string(),

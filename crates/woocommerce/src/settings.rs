@@ -31,10 +31,16 @@ impl Settings {
         serde_json::from_str(json).map_err(|error| error.to_string())
     }
 
-    /// The ERP's SKU of a product, by its own SKU or else by the first of its `ids` that is mapped.
-    pub(super) fn mapped_sku(&self, own: Option<String>, ids: impl Iterator<Item = String>) -> Option<String> {
-        let mut names = own.clone().into_iter().chain(ids.map(|id| format!("#{id}")));
-        names.find_map(|name| self.skus.get(&name).cloned()).or(own)
+    /// The ERP's SKU of a product. A variation's id goes first, because its `sku` may be its parent's.
+    pub(super) fn mapped_sku(
+        &self,
+        sku: Option<String>,
+        variation_id: Option<String>,
+        product_id: Option<String>,
+    ) -> Option<String> {
+        let by_id = |id: Option<String>| self.skus.get(&format!("#{}", id?));
+        let by_sku = sku.as_ref().and_then(|sku| self.skus.get(sku));
+        by_id(variation_id).or(by_sku).or(by_id(product_id)).cloned().or(sku)
     }
 
     pub(super) fn stage_of(&self, status: &str) -> Stage {

@@ -58,8 +58,9 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
     } else {
         ShopStock::Unmanaged
     };
-    let ids = [Some(id), parent].into_iter().flatten().map(|id| id.to_string());
-    let sku = settings.mapped_sku(text(entry, "sku").map(String::from), ids);
+    let variation_id = parent.map(|_| id.to_string());
+    let product_id = parent.unwrap_or(id).to_string();
+    let sku = settings.mapped_sku(text(entry, "sku").map(String::from), variation_id, Some(product_id));
     Some(Listed {
         product: Product { id: ProductId { parent, id }, sku, stock },
         is_variable: kind.starts_with("variable"),

@@ -72,6 +72,7 @@ impl Totals {
                 kind
             },
             sku: None,
+            variation: None,
             name: Some(name.to_owned()),
             quantity: Decimal::ONE,
             total,

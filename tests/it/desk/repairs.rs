@@ -69,6 +69,25 @@ pub fn decisions(world: &World) -> Vec<String> {
 }
 
 on_either_database! {
+    async fn the_mapping_of_a_variant_or_of_its_sku_covers_no_other_variant(world: World) {
+        world.restart(&[FAST[0], SECRET]).await;
+        let odoo = FakeOdoo::start();
+        let shop = world.shop();
+        let relay = ManualRelay::new(&world, &[]);
+        connect_odoo(&world, &odoo, OPTIONS);
+        let operator = Operator::new(&world).await;
+        for source in ["sku:SHIRT", "variant:SHIRT (web#1)", "variant:web#3"] {
+            operator.post("/desk/mappings", &[("source", source), ("target", "TEE")]).await.expect(303);
+        }
+        for (id, sku, status) in [("1", Some("SHIRT"), "confirmed"), ("2", Some("SHIRT"), "rejected"), ("3", None, "confirmed")] {
+            let items = json!([{"sku": sku, "variantId": format!("web#{id}"), "name": "Shirt", "qty": 1}]);
+            let order_id = buy(&shop, id, &items).await;
+            relay.drain(&world).await;
+            assert_eq!(order(&shop, &order_id).await["status"], status, "{id}");
+        }
+        assert!(operator.page("/desk/stuck").await.contains("needs a product for variant SHIRT (web#2)"));
+    }
+
     async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {
         world.restart(&[FAST[0], SECRET]).await;
         let (odoo, shop, relay) = (FakeOdoo::start(), world.shop(), ManualRelay::new(&world, &[]));

@@ -11,7 +11,7 @@ use model::time::Timestamp;
 use rust_decimal::Decimal;
 use url::Url;
 
-use super::mapping::{Mappings, Source};
+use super::mapping::Mappings;
 use super::units::counts_pieces;
 use super::value;
 
@@ -181,8 +181,7 @@ impl ChangedSale {
         let with_sold = |line: &'a OrderLine| {
             let by_id = self.lines.iter().find(|sold| sold.line_id.is_some() && sold.line_id == line.line_id);
             let by_sku = || {
-                let mapped = Source::of_line(line).and_then(|source| mappings.get(&source));
-                let mut codes = mapped.into_iter().chain(line.sku.as_deref());
+                let mut codes = mappings.code_of_line(line).into_iter().chain(line.sku.as_deref());
                 let place = codes.find_map(|code| unnamed.iter().position(|sold| sold.sku.as_deref() == Some(code)))?;
                 Some(unnamed.remove(place))
             };

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use model::order::OrderLine;
+
 use crate::Failure;
 pub use crate::source::Source;
 
@@ -35,6 +37,18 @@ impl Mappings {
     #[must_use]
     pub fn get(&self, source: &Source) -> Option<&str> {
         self.0.get(&source.to_string()).map(String::as_str)
+    }
+
+    /// The ERP's product code of goods: their mapping, or else their SKU.
+    #[must_use]
+    pub fn code_of<'a>(&'a self, sku: Option<&'a str>, variant_id: Option<&str>) -> Option<&'a str> {
+        self.get(&Source::of_goods(sku, variant_id)?).or(sku)
+    }
+
+    /// [`Mappings::code_of`] a product line.
+    #[must_use]
+    pub fn code_of_line<'a>(&'a self, line: &'a OrderLine) -> Option<&'a str> {
+        self.code_of(line.sku.as_deref(), line.variant_id.as_deref())
     }
 
     /// Sets the target of a source, or removes its mapping.

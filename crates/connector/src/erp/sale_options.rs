@@ -1,6 +1,6 @@
 //! The options shared by all ERPs that have sales.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use clap::{Args, ValueEnum};
 use model::order::{LineKind, OrderLine};
@@ -62,7 +62,7 @@ impl SaleOptions {
     pub fn apply(&mut self, mappings: &str) -> Result<(), Failure> {
         for (source, target) in Mappings::read(mappings)?.all() {
             match source {
-                Source::Sku(sku) => drop(self.skus.aliases.insert(sku, target.to_owned())),
+                Source::Sku(_) | Source::Variant(_) => self.skus.goods.set(&source, Some(target.to_owned())),
                 Source::Line(kind) => self.skus.set(kind, target),
                 Source::Tax(name) => {
                     let invalid = |_| Failure::Misconfigured(format!("the mapping of the tax {name} is not an id"));
@@ -155,10 +155,10 @@ pub struct Skus {
     #[arg(long = "rounding-sku", value_name = "CODE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     rounding: Option<String>,
-    /// The codes of goods whose SKU is mapped, by SKU.
+    /// The mappings of SKUs and variants.
     #[arg(skip)]
     #[serde(skip)]
-    aliases: BTreeMap<String, String>,
+    goods: Mappings,
 }
 
 impl Skus {
@@ -166,7 +166,7 @@ impl Skus {
     #[must_use]
     pub fn code_of<'a>(&'a self, line: &'a OrderLine) -> Option<&'a str> {
         if line.kind == LineKind::Product {
-            return line.sku.as_ref().map(|sku| self.aliases.get(sku).unwrap_or(sku).as_str());
+            return self.goods.code_of_line(line);
         }
         self.all().find(|(known, _)| *known == line.kind.as_str()).map(|(_, sku)| sku)
     }

@@ -31,6 +31,17 @@ async fn only_order(world: &World) -> Value {
 }
 
 on_either_database! {
+    async fn a_variation_is_mapped_by_its_id_before_its_sku(world: World) {
+        let settings = json!({"since": "2026-12-17", "skus": {"SHIRT": "SHIRT-XL", "#231": "SHIRT-XXL"}});
+        let shop = Woo::with_settings(&world, &settings.to_string());
+        let mut order = Capture::read("01b").json();
+        order["line_items"][0]["sku"] = json!("SHIRT");
+        order["line_items"][0]["variation_id"] = json!(231);
+        shop.send_order(&order).await;
+        let line = &only_order(&world).await["items"][0];
+        assert_eq!([&line["sku"], &line["variantId"]], ["SHIRT-XXL", "woocommerce/sk#231"]);
+    }
+
     async fn a_marketplace_sub_order_is_not_imported_and_its_refund_is_an_issue(world: World) {
         let shop = Woo::connect(&world);
         let parent = Capture::read("01b").json();
