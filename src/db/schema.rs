@@ -365,6 +365,7 @@ diesel::table! {
         page_size -> Integer,
         compared_until -> Nullable<Timestamp>,
         webhook_disabled -> Bool,
+        reading_changed_at -> Nullable<Timestamp>,
     }
 }
 

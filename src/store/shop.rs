@@ -73,6 +73,8 @@ pub struct Shop {
     pub page_size: i32,
     /// The `created_at` of the last open order that was compared with the shop.
     pub compared_until: Option<Timestamp>,
+    /// When new settings or an upgrade last changed how its orders are read.
+    pub reading_changed_at: Option<Timestamp>,
 }
 
 text_enum! {
@@ -174,6 +176,7 @@ pub fn new(db: &mut Db, tenant_id: &TenantId, channel: &str, kind: &str, secret_
         poll_error_since: None,
         page_size: MAX_PAGE,
         compared_until: None,
+        reading_changed_at: None,
     })
 }
 

@@ -182,6 +182,9 @@ pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
     }
     let settings_changed =
         shop::find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|old| old.settings != shop.settings);
+    if settings_changed {
+        shop.reading_changed_at = Some(db.now()?);
+    }
     db.transaction(LOCK_WAIT, |db| {
         shop::replace(db, &shop)?;
         if needs_key || settings_changed { issues::recheck_shop(db, &shop) } else { Ok(()) }

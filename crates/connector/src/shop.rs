@@ -163,6 +163,8 @@ pub struct Snapshot {
     pub modified_at: Option<Timestamp>,
     /// The body of `orders.create`, or a message that tells the operator why there is none.
     pub order: Result<Order, String>,
+    /// The address lines of `order` without what checkout fields add to them.
+    pub standard_lines: AddressLines,
     /// What the customer pays.
     pub total: Option<(Decimal, Currency)>,
     /// The payment, once the order is paid. It has no amount, because shops report none.
@@ -189,6 +191,7 @@ impl Default for Snapshot {
             created_at: None,
             modified_at: None,
             order: Err("The shop sent only the id of the order.".to_owned()),
+            standard_lines: AddressLines::default(),
             total: None,
             payment: None,
             refund_ids: Vec::new(),
@@ -196,6 +199,15 @@ impl Default for Snapshot {
             summary: Summary::default(),
         }
     }
+}
+
+/// The street lines of an order's addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AddressLines {
+    /// Those of the billing address.
+    pub billing: Vec<String>,
+    /// Those of the shipping address.
+    pub shipping: Vec<String>,
 }
 
 /// The payment of a whole order.

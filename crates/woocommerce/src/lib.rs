@@ -22,6 +22,7 @@ mod refund;
 mod settings;
 mod snapshot;
 mod stock;
+mod street;
 mod totals;
 mod webhook;
 

@@ -1,6 +1,7 @@
 //! Maps a WooCommerce order to the body of `orders.create`.
 //!
-//! The result is part of a command's fingerprint, so the mapping of an existing field is frozen.
+//! The result is compared with orders that older versions imported, so a change of the mapping
+//! must not look like an edit.
 
 use std::borrow::Cow;
 
@@ -13,6 +14,7 @@ use serde_json::{Map, Value, json};
 use super::Settings;
 use super::lines::{self, Line, Tax};
 use super::read::{id, id_in, list, text};
+use super::street::{self, Role};
 use super::totals::Totals;
 
 const BLANK: &str = "The shop sent the order without its key and its customer, as it does while its database is \
@@ -67,8 +69,8 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         "items": lines.iter().map(|line| item(line, channel)).collect::<Vec<_>>(),
         "totals": totals.to_json(),
         "discounts": list(shop, "coupon_lines").into_iter().map(discount).collect::<Vec<_>>(),
-        "billingAddress": address(billing, None),
-        "shippingAddress": address(shipping, pickup_point.as_deref()),
+        "billingAddress": address(billing, &street::lines(shop, Role::Billing, settings), None),
+        "shippingAddress": address(shipping, &street::lines(shop, Role::Shipping, settings), pickup_point.as_deref()),
         "payment": payment(shop, settings),
         "note": text(shop, "customer_note"),
     });
@@ -115,8 +117,7 @@ fn discount(coupon: &Json) -> Value {
     })
 }
 
-fn address(of: &Json, pickup_point: Option<&str>) -> Value {
-    let lines: Vec<Cow<'_, str>> = ["address_1", "address_2"].into_iter().filter_map(|name| text(of, name)).collect();
+fn address(of: &Json, lines: &[String], pickup_point: Option<&str>) -> Value {
     filled(json!({
         "firstName": text(of, "first_name"),
         "lastName": text(of, "last_name"),

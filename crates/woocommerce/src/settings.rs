@@ -23,6 +23,8 @@ pub(super) struct Settings {
     pub(super) tax_number: Vec<String>,
     pub(super) vat_number: Vec<String>,
     pub(super) buyer_order_number: Vec<String>,
+    pub(super) house_number: Vec<String>,
+    pub(super) address_details: Vec<String>,
     skus: BTreeMap<String, String>,
 }
 

@@ -1,12 +1,13 @@
 //! Parses a WooCommerce order into a [`Snapshot`].
 
 use connector::outcome::shortened;
-use connector::shop::{ShopPayment, Snapshot, Stage, Summary};
+use connector::shop::{AddressLines, ShopPayment, Snapshot, Stage, Summary};
 use model::body::{Body, Violation};
 use model::json::{self, Json};
 use model::order::Order;
 
 use super::read::{id, id_in, instant, list, text};
+use super::street::{self, Role};
 use super::totals::Totals;
 use super::{Settings, api, order, refund};
 
@@ -53,6 +54,10 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         // An order in the trash may still have the date of its last edit.
         modified_at: instant(&body, "date_modified_gmt").filter(|_| !deleted),
         order: to_order(&body, channel, settings),
+        standard_lines: AddressLines {
+            billing: street::standard_lines(&body, Role::Billing),
+            shipping: street::standard_lines(&body, Role::Shipping),
+        },
         total: totals.as_ref().map(|totals| (totals.gross, totals.currency)),
         payment: payment(&body, &order_id),
         refund_ids: refunds.iter().map(|refund| id(refund).unwrap_or_default()).collect(),

@@ -22,6 +22,7 @@ mod changes;
 mod import;
 mod lifecycle;
 mod payment;
+mod reading;
 mod refunds;
 mod reopen;
 #[cfg(test)]
@@ -67,6 +68,8 @@ pub struct ShopFacts {
     pub is_notified: bool,
     /// Orders purchased before this day (UTC) are not imported.
     pub first_day: Option<NaiveDate>,
+    /// Orders that were imported before this time may have been read without checkout fields.
+    pub reading_changed_at: Option<Timestamp>,
     /// For how long idempotency keys, and the refund markers of version 0.1, are kept.
     pub key_retention: Duration,
 }

@@ -163,6 +163,7 @@ impl Job<'_> {
                 has_api: self.shop.url.is_some(),
                 is_notified,
                 first_day,
+                reading_changed_at: self.shop.reading_changed_at,
                 key_retention: self.inbox.key_retention,
             },
             event: EventFacts { id: event.event_id.clone(), external_order_id: key.external_order_id.clone(), kind },

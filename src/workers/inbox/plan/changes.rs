@@ -34,7 +34,7 @@ impl<'a> Plan<'a> {
         let merged = baseline
             .filter(|_| ours.has_corrected_address && !has_issue)
             .map(|baseline| with_our_addresses(&ours.ledger.order, baseline, wanted));
-        let wanted = merged.as_ref().unwrap_or(wanted);
+        let wanted = &self.as_first_read(ours, baseline, merged.as_ref().unwrap_or(wanted));
         let changes = self.differences(ours, &ours.ledger.order, wanted);
         if changes.is_empty() {
             let was_changed_by_hand = self.find(IssueCode::OrderChanged, State::Closed).is_some()

@@ -229,3 +229,35 @@ async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
         assert_eq!(issues(), issues_before, "{dialect:?}");
     }
 }
+
+#[tokio::test]
+async fn orders_of_version_0_2_keep_their_reading_until_the_shop_edits_them() {
+    for dialect in DIALECTS {
+        let (database, recording) = v0_2::upgraded(dialect);
+        // Without a stored snapshot, the shop's order is compared only with ours.
+        database.execute("UPDATE shop_orders SET snapshot = NULL");
+        let service = Process::serve(database.url(), &[SECRET]);
+        let inbox = inbox_on(&database, &[KEY]);
+        let before = effects(&database);
+        let issues_before = database.count("issues");
+        let save = async |id: u32, edit: fn(&mut Value)| {
+            let mut webhooks = recording["webhooks"].as_array().expect("a list").iter();
+            let mut order =
+                webhooks.rfind(|webhook| webhook["order"]["id"] == id).expect("it is recorded")["order"].clone();
+            order["date_modified_gmt"] = json!("2027-01-01T23:00:00");
+            edit(&mut order);
+            resend(&service, &(text(&recording["webhookPath"]), "order.updated", order)).await;
+            inbox.process_once().await.expect("the database works");
+        };
+        for id in [24, 25, 26] {
+            save(id, |_| ()).await;
+        }
+        assert_eq!((effects_since(&database, &before), database.count("issues")), (vec![], issues_before));
+
+        save(24, |order| order["customer_note"] = json!("Ring twice")).await;
+        assert_eq!(database.count("orders WHERE document LIKE '%Ring twice%'"), 1);
+        assert_eq!(database.count("order_lines WHERE document LIKE '%variantId%'"), 0);
+        save(26, |order| order["meta_data"][3]["value"] = json!("743")).await;
+        assert_eq!(database.count("orders WHERE document LIKE '%Musterweg 743 a%Mitte%'"), 1);
+    }
+}

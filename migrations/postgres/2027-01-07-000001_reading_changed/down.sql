@@ -1,0 +1,1 @@
+ALTER TABLE shops DROP COLUMN reading_changed_at;
