@@ -151,6 +151,8 @@ pub struct Snapshot {
     pub deleted: bool,
     /// Whether the shop failed to load the order's details. Only `stage` is reliable then.
     pub incomplete: bool,
+    /// Whether the shop has replaced the order's personal data with placeholders.
+    pub anonymized: bool,
     /// Whether the shop has ever marked the order as delivered.
     pub completed: bool,
     /// Whether its status says that the goods wait.
@@ -185,6 +187,7 @@ impl Default for Snapshot {
             status: String::new(),
             deleted: false,
             incomplete: false,
+            anonymized: false,
             completed: false,
             on_hold: false,
             identity: None,

@@ -47,6 +47,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         status: shortened(&status),
         deleted,
         incomplete: order::is_blank(&body),
+        anonymized: is_anonymized(&body),
         completed: text(&body, "date_completed_gmt").is_some(),
         on_hold: matches!(status.as_ref(), "on-hold" | "pending"),
         identity: text(&body, "order_key").map(|key| shortened(&key)),
@@ -68,6 +69,13 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         Some(parent) => as_sub_order(snapshot, &parent),
         None => snapshot,
     })
+}
+
+/// WooCommerce marks the order. Other erasers leave only WordPress's placeholder for an address.
+fn is_anonymized(body: &Json) -> bool {
+    let is_mark = |entry: &Json| entry.text("key") == Some("_anonymized") && entry.text("value") == Some("yes");
+    let email = body.get("billing").and_then(|billing| billing.text("email"));
+    list(body, "meta_data").into_iter().any(is_mark) || email == Some("deleted@site.invalid")
 }
 
 /// The order that this one repeats a vendor's part of. Other child orders, such as an upsell or the

@@ -2,6 +2,7 @@
 //! is tested without a database in `src/workers/inbox/plan/tests.rs`.
 
 mod after_export;
+mod anonymized;
 mod any_order;
 mod balance;
 mod concurrency;

@@ -25,7 +25,9 @@ impl<'a> Plan<'a> {
             return;
         }
         let event_id = &self.facts.event.id;
-        let baseline = self.baseline(ours);
+        let wanted = &self.ignoring_erasure(ours, wanted);
+        let baseline = self.baseline(ours).map(|baseline| self.ignoring_erasure(ours, baseline));
+        let baseline = baseline.as_ref();
         let by_shop = baseline.map(|baseline| self.differences(ours, baseline, wanted));
         let shop_has_changed = by_shop.as_ref().is_none_or(|changes| !changes.is_empty());
         // Do not merge our corrected addresses into the shop's order while an issue is open: that

@@ -107,6 +107,10 @@ impl Plan<'_> {
     fn create(&mut self) {
         match &self.facts.current.order {
             Err(detail) => self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail)),
+            Ok(_) if self.facts.current.anonymized => {
+                let detail = "The shop anonymised the order before its import. If the ERP needs it, enter it by hand.";
+                self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail));
+            }
             Ok(order) => {
                 if let Some(rejection) = self.submit(Step::Create, &order.to_json()) {
                     self.raise(Issue::new(IssueCode::ImportRejected).detail(&rejection.detail));

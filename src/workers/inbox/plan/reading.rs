@@ -5,6 +5,22 @@ use model::order::{Address, Order};
 use super::{OurOrder, Plan};
 
 impl Plan<'_> {
+    /// A version of the shop's order. Once that is anonymised, our personal data stands in for the
+    /// shop's, so that only goods and money are compared, and no difference quotes what was erased.
+    pub(super) fn ignoring_erasure(&self, ours: &OurOrder, theirs: &Order) -> Order {
+        if !self.facts.current.anonymized {
+            return theirs.clone();
+        }
+        let ours = &ours.ledger.order;
+        let Order { currency, mut items, totals, discounts, payment, .. } = theirs.clone();
+        for line in &mut items {
+            if let Some(known) = line.line_id.as_ref().and_then(|id| ours.line(id)) {
+                line.attributes.clone_from(&known.attributes);
+            }
+        }
+        Order { currency, items, totals, discounts, payment, ..ours.clone() }
+    }
+
     /// The shop's order without the variant ids and checkout fields that were not read when ours
     /// was imported. An address that the shop has changed is read in full.
     pub(super) fn as_first_read(&self, ours: &OurOrder, baseline: Option<&Order>, wanted: &Order) -> Order {
