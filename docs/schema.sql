@@ -393,9 +393,12 @@ CREATE TABLE shop_orders (
     received_at       TIMESTAMP NOT NULL,
     forget_at         TIMESTAMP,
     snapshot          TEXT,
+    holds_stock       BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, channel, external_order_id),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX shop_orders_holding_stock ON shop_orders (tenant_id, channel)
+    WHERE holds_stock;
 CREATE INDEX shop_orders_to_forget ON shop_orders (tenant_id, forget_at)
     WHERE forget_at IS NOT NULL;
 
@@ -420,6 +423,7 @@ CREATE TABLE shops (
     page_size            INTEGER NOT NULL DEFAULT 100,
     compared_until       TIMESTAMP,
     webhook_disabled     BOOLEAN NOT NULL DEFAULT false,
+    reading_changed_at   TIMESTAMP,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (key_hash) REFERENCES api_keys(key_hash),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
@@ -449,6 +453,7 @@ CREATE TABLE stock_syncs (
     error          TEXT,
     lost_responses BIGINT NOT NULL DEFAULT 0,
     paused_at      TIMESTAMP,
+    unverified     TEXT NOT NULL DEFAULT '{}',
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );

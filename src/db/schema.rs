@@ -254,6 +254,7 @@ diesel::table! {
         synced_at -> Nullable<Timestamp>,
         error -> Nullable<Text>,
         lost_responses -> BigInt,
+        unverified -> Text,
         paused_at -> Nullable<Timestamp>,
     }
 }
@@ -396,6 +397,7 @@ diesel::table! {
         received_at -> Timestamp,
         forget_at -> Nullable<Timestamp>,
         snapshot -> Nullable<Text>,
+        holds_stock -> Bool,
     }
 }
 

@@ -480,8 +480,9 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Correct their SKUs, or switch off their stock management in the shop. 'stock preview' lists them all.",
         ),
         C::StockRejected => (
-            "The shop did not change the stock of some products ({value} in all).",
-            "Check these products in the shop, and that its stock management is enabled. Each round tries again.",
+            "The shop does not show the new stock of some products ({value} in all).",
+            "Check that the shop manages their stock, that no plugin sets it, and that no cache serves the API. Each \
+             round tries again.",
         ),
         C::CancelRejected => {
             ("The order was called off, but it could not be cancelled.", "Reverse any invoice, and cancel the sale.")

@@ -144,13 +144,24 @@ impl Inbox {
 pub struct ShopApis {
     client: Client,
     secrets: Secrets,
+    waits_for_rate_limit: bool,
 }
 
 impl ShopApis {
     /// Uses the timeout and the address rules of ERP connections.
     #[must_use]
     pub fn new(config: &Config) -> ShopApis {
-        ShopApis { client: Client::new(config.erp_timeout, config.erp_allow_private), secrets: config.secrets.clone() }
+        ShopApis {
+            client: Client::new(config.erp_timeout, config.erp_allow_private),
+            secrets: config.secrets.clone(),
+            waits_for_rate_limit: false,
+        }
+    }
+
+    /// For work that cannot resume where a rate limit has stopped it.
+    #[must_use]
+    pub fn waiting_for_rate_limits(self) -> ShopApis {
+        ShopApis { waits_for_rate_limit: true, ..self }
     }
 
     /// The client of a shop that has a URL. It does not contact the shop.
@@ -162,6 +173,7 @@ impl ShopApis {
             key_name,
             key: self.secrets.get(key_name),
             settings: &shop.settings,
+            waits_for_rate_limit: self.waits_for_rate_limit,
         })
     }
 }

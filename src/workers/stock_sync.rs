@@ -8,38 +8,39 @@
 //! nothing is resent: after a lost response the next round waits for the settle window, and reads
 //! everything again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connector::Failure;
-use connector::shop::ShopError;
-use connector::stock::{Figure, Figures, Progress};
+use connector::shop::{ShopError, variant_id};
+use connector::stock::{Figure, Figures, Ordered, Product, Progress};
+use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
 use crate::commands::Service;
 use crate::config::Config;
-use crate::connectors::mapping::Source;
+use crate::connectors::mapping::Mappings;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError, Pools};
 use crate::id::TenantId;
-use crate::issues::{self, Issue, IssueCode, of_shop};
-use crate::store::connection::{self, Connection, Destination};
+use crate::issues::{Issue, IssueCode, of_shop};
+use crate::store::connection::{self, Destination};
 use crate::store::shop::stock_syncs::{self, Ending, Lease, StockSync};
-use crate::store::shop::{self, Shop, events, snapshots};
+use crate::store::shop::{self, Shop};
 use crate::store::stock::figures;
 use crate::workers;
 use crate::workers::inbox::{Inbox, ShopApis};
 
 pub mod plan;
+mod unexported;
+mod unverified;
 mod write;
 
 use plan::{Facts, Plan};
 
 /// How often to check for rounds that are due.
 const TICK: Duration = Duration::from_secs(1);
-
-/// The most orders in doubt that a round reads. With more, it only lowers quantities.
-const MAX_IN_DOUBT: usize = 500;
 
 /// The figures that are stored in one transaction, which blocks reservations of their SKUs.
 const STORED_AT_ONCE: usize = 200;
@@ -59,6 +60,9 @@ pub enum SyncError {
     /// A request that changes quantities failed.
     #[error("cannot write the shop's stock: {0}")]
     Write(ShopError),
+    /// The shop confirms writes of this many products, and goes on listing their old quantities.
+    #[error("the shop does not show the quantities that it has confirmed ({0} in all); see the issue")]
+    NotConverged(usize),
     /// The shop cannot be synced as it is configured.
     #[error("'shop set' had no --url")]
     NoApi,
@@ -93,7 +97,7 @@ impl StockSyncer {
         StockSyncer {
             pools: pools.for_background(),
             inbox: Inbox::new(config, pools, service),
-            apis: ShopApis::new(config),
+            apis: ShopApis::new(config).waiting_for_rate_limits(),
             gateways: Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private),
             interval: config.stock_interval,
             lease: config.lease,
@@ -126,8 +130,7 @@ impl StockSyncer {
     ) -> Result<Plan, SyncError> {
         let products = self.apis.open(shop)?.products(shop_progress).await?;
         let mut facts = Facts { products, buffer, is_caught_up: true, ..Facts::default() };
-        self.read_doubts(shop, &mut facts).await?;
-        facts.available = self.read_available(&shop.tenant_id, erp_progress, false).await?;
+        self.complete(shop, &mut facts, erp_progress, false).await?;
         Ok(plan::plan(&facts))
     }
 
@@ -135,8 +138,10 @@ impl StockSyncer {
         let hold = self.lease + self.settle;
         let claimed = self.pools.writes.run(move |db| stock_syncs::claim(db, &sync, hold)).await?;
         let Some(lease) = claimed else { return Ok(()) };
+        let invalid = |error: serde_json::Error| DbError::Bug(format!("invalid unverified stock writes: {error}"));
+        let unverified = serde_json::from_str(&lease.unverified).map_err(invalid)?;
+        let mut written = write::Written { unverified, ..write::Written::default() };
         // If the round is cut short, its lease runs out, and that includes the settle window.
-        let mut written = write::Written::default();
         let result = tokio::select! {
             result = Box::pin(self.sync(&lease, &mut written)) => result,
             lost = self.keep(&lease) => return lost,
@@ -151,7 +156,8 @@ impl StockSyncer {
             log::info!(tenant, shop, changed = written.changed; "stock synced");
         }
         let pause = if written.lost > 0 { self.interval.max(self.settle) } else { self.interval };
-        let ending = Ending { error, is_complete, lost_responses: written.lost, pause };
+        let unverified = serde_json::to_string(&written.unverified).map_err(invalid)?;
+        let ending = Ending { error, is_complete, lost_responses: written.lost, unverified, pause };
         self.pools.writes.run(move |db| stock_syncs::release(db, &lease, &ending)).await
     }
 
@@ -186,36 +192,59 @@ impl StockSyncer {
         }
         let api = self.apis.open(&shop)?;
 
-        let products = api.products(&|_| ()).await?;
+        let mut products = api.products(&|_| ()).await?;
+        Box::pin(self.probe_suspects(lease, &*api, &mut products, written)).await?;
         let caught_up = Box::pin(self.inbox.catch_up(&shop, &*api)).await;
         let mut facts = Facts { products, buffer, is_caught_up: caught_up.is_ok(), ..Facts::default() };
-        self.read_doubts(&shop, &mut facts).await?;
-        facts.available = self.read_available(&shop.tenant_id, &|_| (), true).await?;
+        self.complete(&shop, &mut facts, &|_| (), true).await?;
         let plan = plan::plan(&facts);
+        written.unverified.count_round(&facts.products, &plan.changes);
 
         let unknown = plan.unknown.iter().map(|(sku, reason)| (sku.clone(), reason.text().to_owned())).collect();
         self.report(&shop, IssueCode::StockUnknown, unknown).await?;
         let result = Box::pin(self.write(lease, &*api, plan.changes, written)).await;
+        let mut faults = Vec::new();
+        for product in &facts.products {
+            let reason = written.rejected.get(&product.id).map(String::as_str).or(written.unverified.fault(product));
+            faults.extend(reason.map(|reason| (product.sku.clone().unwrap_or_default(), reason.to_owned())));
+        }
+        let diverging = faults.len() - written.rejected.len();
         // After a failed request, it is not known whether the earlier rejections have ended.
-        if result.is_ok() || !written.rejected.is_empty() {
-            self.report(&shop, IssueCode::StockRejected, written.rejected.clone()).await?;
+        if result.is_ok() || !faults.is_empty() {
+            self.report(&shop, IssueCode::StockRejected, faults).await?;
         }
         result?;
+        if diverging > 0 {
+            return Err(SyncError::NotConverged(diverging));
+        }
         if facts.is_caught_up {
             return Ok(());
         }
         Err(SyncError::NotCaughtUp(caught_up.err().unwrap_or_else(|| "too many of them are not imported".to_owned())))
     }
 
-    /// Adds the orders in doubt. They are read before the pending ones, which they turn into.
-    async fn read_doubts(&self, shop: &Shop, facts: &mut Facts) -> Result<(), SyncError> {
+    /// Adds what is read after the shop. Unexported goods are read before the pending ones, which
+    /// they turn into.
+    async fn complete(
+        &self,
+        shop: &Shop,
+        facts: &mut Facts,
+        progress: Progress<'_>,
+        store: bool,
+    ) -> Result<(), SyncError> {
         let connector = connectors::shop(&shop.kind).ok_or(SyncError::NoApi)?;
         let of = shop.clone();
-        let payloads = self.pools.reads.run(move |db| orders_in_doubt(db, &of, MAX_IN_DOUBT)).await?;
-        facts.is_caught_up &= payloads.len() < MAX_IN_DOUBT;
-        for (sku, qty) in payloads.iter().flat_map(|payload| connector.ordered(payload, &shop.settings)) {
-            *facts.in_doubt.entry(sku).or_default() += qty.abs();
+        let read = move |db: &mut Db| {
+            db.snapshot(|db| Ok((unexported::read(db, &of, connector)?, read_mappings(db, &of.tenant_id)?)))
+        };
+        let (unexported, mappings) = self.pools.reads.run(read).await?;
+        for product in &mut facts.products {
+            map_sku(product, &shop.channel, &mappings);
         }
+        facts.is_caught_up &= unexported.is_complete;
+        facts.in_doubt = by_code(&unexported.in_doubt, &mappings);
+        facts.available = self.read_available(&shop.tenant_id, progress, store).await?;
+        subtract(&mut facts.available, by_code(&unexported.held, &mappings));
         Ok(())
     }
 
@@ -231,11 +260,12 @@ impl StockSyncer {
         let before = move |db: &mut Db| {
             db.snapshot(|db| {
                 let now = db.now()?;
-                Ok((connection::find(db, &tenant, Destination::Erp)?, figures::claims(db, &tenant, now)?, now))
+                let mappings = read_mappings(db, &tenant)?;
+                let claims = figures::claims(db, &tenant, &mappings, now)?;
+                Ok((connection::find(db, &tenant, Destination::Erp)?, claims, now))
             })
         };
         let (erp, claims, read_at) = self.pools.reads.run(before).await?;
-        let mappings = erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default();
         let read = match erp {
             Some(erp) if erp.paused_at.is_some() => return Err(SyncError::Paused),
             Some(erp) => self.gateways.open(&erp)?.stock(progress).await?,
@@ -252,12 +282,7 @@ impl StockSyncer {
                 self.pools.writes.run(move |db| figures::record(db, &tenant, &chunk, read_at)).await?;
             }
         }
-        for (sku, claimed) in claims {
-            let code = mappings.get(&Source::Sku(sku.clone())).unwrap_or(&sku);
-            if let Some(Figure::Quantity(quantity)) = available.get_mut(code) {
-                *quantity -= claimed;
-            }
-        }
+        subtract(&mut available, claims);
         Ok(available)
     }
 
@@ -285,17 +310,33 @@ pub fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool,
     Ok(was_enabled)
 }
 
-/// The payloads of the shop's orders that may have taken stock without being imported as they are:
-/// those that wait in the inbox, and those with an issue about it. If there are more than `limit`,
-/// it returns at least that many.
-fn orders_in_doubt(db: &mut Db, shop: &Shop, limit: usize) -> Result<Vec<String>, DbError> {
-    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-    db.snapshot(|db| {
-        let mut payloads = events::pending_bodies(db, shop, limit)?;
-        for order_id in issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, limit)? {
-            let row = snapshots::find(db, &shop.order_key(&order_id))?;
-            payloads.push(row.and_then(|row| row.snapshot).unwrap_or_default());
+/// Gives a product the code that its order lines get in the ERP.
+fn map_sku(product: &mut Product, channel: &str, mappings: &Mappings) {
+    let variant_id = product.id.parent.map(|_| variant_id(channel, &product.id.id.to_string()));
+    if !product.has_variations {
+        product.sku = mappings.code_of(product.sku.as_deref(), variant_id.as_deref()).map(str::to_owned);
+    }
+}
+
+/// Sums quantities by the ERP's product code.
+fn by_code(lines: &[Ordered], mappings: &Mappings) -> BTreeMap<String, Decimal> {
+    let mut sums = BTreeMap::<String, Decimal>::new();
+    for line in lines {
+        if let Some(code) = mappings.code_of(line.sku.as_deref(), line.variant_id.as_deref()) {
+            *sums.entry(code.to_owned()).or_default() += line.qty;
         }
-        Ok(payloads)
-    })
+    }
+    sums
+}
+
+fn subtract(figures: &mut Figures, claims: BTreeMap<String, Decimal>) {
+    for (code, claimed) in claims {
+        if let Some(Figure::Quantity(quantity)) = figures.get_mut(&code) {
+            *quantity -= claimed;
+        }
+    }
+}
+
+fn read_mappings(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
+    connection::find(db, tenant_id, Destination::Erp)?.map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
 }

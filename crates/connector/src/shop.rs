@@ -14,7 +14,7 @@ use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
 use crate::http::Client;
-use crate::stock::{Adjusted, Product, Progress};
+use crate::stock::{Adjusted, Ordered, Product, Progress};
 use crate::{Access, Failure, Settings};
 
 mod message;
@@ -64,8 +64,8 @@ pub trait ShopConnector: Send + Sync {
     /// this platform's.
     fn order_page(&self, shop_url: &str, order_id: &str) -> Option<String>;
 
-    /// The SKU and quantity of each product line that is readable, even if the order is not.
-    fn ordered(&self, payload: &str, settings: &str) -> Vec<(String, Decimal)>;
+    /// Each product line that is readable, even if the order is not.
+    fn ordered(&self, payload: &str, channel: &str, settings: &str) -> Vec<Ordered>;
 
     /// Builds a client of one shop's API, without contacting it.
     ///
@@ -157,6 +157,8 @@ pub struct Snapshot {
     pub completed: bool,
     /// Whether its status says that the goods wait.
     pub on_hold: bool,
+    /// Whether the shop has deducted the goods from its stock.
+    pub stock_deducted: bool,
     /// A value that differs between two orders with the same id.
     pub identity: Option<String>,
     /// When the checkout began, by the shop's clock.
@@ -190,6 +192,7 @@ impl Default for Snapshot {
             anonymized: false,
             completed: false,
             on_hold: false,
+            stock_deducted: false,
             identity: None,
             created_at: None,
             modified_at: None,
@@ -279,6 +282,8 @@ pub struct ApiAccess<'a> {
     pub key: Option<&'a str>,
     /// The shop's settings, a JSON object.
     pub settings: &'a str,
+    /// Whether a read waits out a rate limit, by [`ShopError::rate_limit_delay`], or fails at once.
+    pub waits_for_rate_limit: bool,
 }
 
 /// The result of a request to a shop's API.
@@ -321,7 +326,7 @@ pub trait ShopApi: Send + Sync {
     async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>>;
 
     /// Adds a quantity to the stock of each `(id, delta)`, and returns their results in order. The
-    /// products (at most 100) have one `parent`.
+    /// products (at most 100) have one `parent`. A delta of 0 reads a quantity past any cache.
     ///
     /// # Errors
     /// After [`ShopErrorKind::Overloaded`] and [`ShopErrorKind::BadResponse`] any of the deltas may
@@ -348,6 +353,18 @@ pub struct ShopError {
     pub kind: ShopErrorKind,
     /// The cause and the remedy, for the operator.
     pub message: String,
+}
+
+impl ShopError {
+    /// How long to wait before a rate-limited request is sent again, after this many `retries`.
+    /// `None` for any other error, and if the limit lasts too long.
+    #[must_use]
+    pub fn rate_limit_delay(&self, retries: u32) -> Option<Duration> {
+        const MAX_DELAY: Duration = Duration::from_mins(10);
+        let ShopErrorKind::RateLimited(wanted) = self.kind else { return None };
+        let delay = Duration::from_secs(2_u64.saturating_pow(retries)).max(wanted.unwrap_or_default());
+        (delay <= MAX_DELAY).then_some(delay)
+    }
 }
 
 /// The classes of [`ShopError`].

@@ -45,6 +45,23 @@ pub struct Product {
     pub sku: Option<String>,
     /// How the shop counts it.
     pub stock: ShopStock,
+    /// Its language, in a shop that has a product for each translation.
+    pub language: Option<String>,
+    /// Whether it is sold only as one of its variations.
+    pub has_variations: bool,
+}
+
+/// A quantity of goods in an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ordered {
+    /// The line's `lineId`.
+    pub line_id: Option<String>,
+    /// The line's `sku`, after the shop's mapping.
+    pub sku: Option<String>,
+    /// The line's `variantId`.
+    pub variant_id: Option<String>,
+    /// The quantity, in the line's unit.
+    pub qty: Decimal,
 }
 
 /// How a shop counts the stock of a product.

@@ -32,6 +32,7 @@ pub(super) struct RestClient {
     home: String,
     key: ApiKey,
     settings: Settings,
+    waits_for_rate_limit: bool,
 }
 
 impl RestClient {
@@ -49,6 +50,7 @@ impl RestClient {
             home: access.url.trim_end_matches('/').to_owned(),
             key,
             settings: Settings::parse(access.settings).map_err(misconfigured)?,
+            waits_for_rate_limit: access.waits_for_rate_limit,
         })
     }
 
@@ -62,9 +64,16 @@ impl RestClient {
 
     /// Sends a GET and parses its body with `parse`, which returns `None` for an unexpected one.
     async fn get<T>(&self, path: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, ShopError> {
-        let (url, response) = self.send(path, None).await?;
-        check_status(&url, &response)?;
-        parse(&response.body).ok_or_else(|| unexpected_body(&response.body))
+        let mut retries = 0;
+        loop {
+            let (url, response) = self.send(path, None).await?;
+            let Err(error) = check_status(&url, &response) else {
+                return parse(&response.body).ok_or_else(|| unexpected_body(&response.body));
+            };
+            let delay = error.rate_limit_delay(retries).filter(|_| self.waits_for_rate_limit);
+            tokio::time::sleep(delay.ok_or(error)?).await;
+            retries += 1;
+        }
     }
 
     /// Returns `None` if WooCommerce itself says that the order does not exist. A proxy's 404 is
@@ -183,7 +192,8 @@ impl ShopApi for RestClient {
     async fn products(&self, progress: Progress<'_>) -> ShopResult<Vec<Product>> {
         let mut catalogue = BTreeMap::new();
         self.list_products(&stock::collection(None), &mut catalogue, progress).await?;
-        let parents: Vec<i64> = catalogue.iter().filter(|(_, listed)| listed.is_variable).map(|(id, _)| *id).collect();
+        let parents: Vec<i64> =
+            catalogue.iter().filter(|(_, listed)| listed.product.has_variations).map(|(id, _)| *id).collect();
         if parents.is_empty() {
             return Ok(stock::products(catalogue));
         }

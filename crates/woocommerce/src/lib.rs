@@ -7,8 +7,8 @@ use chrono::NaiveDate;
 use connector::shop::{
     ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot, Topic, Webhook,
 };
+use connector::stock::Ordered;
 use connector::{Access, Failure};
-use rust_decimal::Decimal;
 
 mod api;
 mod auth;
@@ -92,9 +92,9 @@ impl ShopConnector for WooCommerce {
         order_id.parse::<u64>().is_ok().then(|| snapshot::admin_page(shop_url, order_id))
     }
 
-    fn ordered(&self, payload: &str, settings: &str) -> Vec<(String, Decimal)> {
+    fn ordered(&self, payload: &str, channel: &str, settings: &str) -> Vec<Ordered> {
         let parsed = snapshot::parse_json(payload).ok().zip(Settings::parse(settings).ok());
-        parsed.map(|(order, settings)| stock::ordered(&order, &settings)).unwrap_or_default()
+        parsed.map(|(order, settings)| stock::ordered(&order, channel, &settings)).unwrap_or_default()
     }
 
     fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError> {

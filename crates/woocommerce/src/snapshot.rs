@@ -9,7 +9,7 @@ use model::order::Order;
 use super::read::{id, id_in, instant, list, text};
 use super::street::{self, Role};
 use super::totals::Totals;
-use super::{Settings, api, order, refund};
+use super::{Settings, api, order, refund, stock};
 
 /// A real order of one megabyte has fewer JSON values.
 const MAX_VALUES: usize = 100_000;
@@ -50,6 +50,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         anonymized: is_anonymized(&body),
         completed: text(&body, "date_completed_gmt").is_some(),
         on_hold: matches!(status.as_ref(), "on-hold" | "pending"),
+        stock_deducted: stock::is_deducted(&body),
         identity: text(&body, "order_key").map(|key| shortened(&key)),
         created_at: instant(&body, "date_created_gmt"),
         // An order in the trash may still have the date of its last edit.
@@ -98,7 +99,8 @@ fn as_sub_order(snapshot: Snapshot, parent: &str) -> Snapshot {
         "This is a vendor's part of order {parent}, and was cancelled or refunded. Only order {parent} is sent to the \
          ERP: make sure that it has the same change, then close this issue."
     );
-    Snapshot { stage: if needs_attention { Stage::Purchased } else { Stage::Open }, order: Err(message), ..snapshot }
+    let stage = if needs_attention { Stage::Purchased } else { Stage::Open };
+    Snapshot { stage, stock_deducted: false, order: Err(message), ..snapshot }
 }
 
 /// Returns the order's id, unless the payload is an error or too large to process.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 
 use connector::outcome::shortened;
-use connector::stock::{Adjusted, Product, ProductId, ShopStock};
+use connector::shop::variant_id;
+use connector::stock::{Adjusted, Ordered, Product, ProductId, ShopStock};
 use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
@@ -26,9 +27,9 @@ pub(super) fn collection(parent: Option<i64>) -> String {
 
 /// The path that lists a collection. `selection` is `page=…` or `include=…`.
 ///
-/// The random parameter defeats caches: a cached quantity would get the same delta in every round.
+/// The random parameter defeats most caches. Translation plugins add the field `lang`.
 pub(super) fn listing(collection: &str, selection: &str) -> String {
-    let fields = "id,parent_id,type,sku,manage_stock,stock_quantity";
+    let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,lang";
     let nonce = RandomState::new().hash_one(());
     format!("{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}")
 }
@@ -37,8 +38,6 @@ pub(super) fn listing(collection: &str, selection: &str) -> String {
 #[derive(Clone, Debug)]
 pub(super) struct Listed {
     pub(super) product: Product,
-    /// Whether it has variations.
-    pub(super) is_variable: bool,
     /// Whether it is a variation that draws on its parent's quantity.
     uses_parent: bool,
 }
@@ -62,8 +61,13 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
     let product_id = parent.unwrap_or(id).to_string();
     let sku = settings.mapped_sku(text(entry, "sku").map(String::from), variation_id, Some(product_id));
     Some(Listed {
-        product: Product { id: ProductId { parent, id }, sku, stock },
-        is_variable: kind.starts_with("variable"),
+        product: Product {
+            id: ProductId { parent, id },
+            sku,
+            stock,
+            language: text(entry, "lang").map(String::from),
+            has_variations: kind.starts_with("variable"),
+        },
         uses_parent: entry.text("manage_stock") == Some("parent"),
     })
 }
@@ -83,9 +87,12 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
             parent.product.stock = ShopStock::Shared;
         }
     }
-    let is_container = |listed: &Listed| listed.is_variable && listed.product.stock == ShopStock::Unmanaged;
-    let counted = catalogue.into_values().filter(|listed| !listed.uses_parent && !is_container(listed));
-    counted.map(|listed| listed.product).collect()
+    let is_container = |listed: &Listed| listed.product.has_variations && listed.product.stock == ShopStock::Unmanaged;
+    let with_language = |Listed { product, .. }: &Listed| {
+        let of_parent = || catalogue.get(&product.id.parent?)?.product.language.clone();
+        Product { language: product.language.clone().or_else(of_parent), ..product.clone() }
+    };
+    catalogue.values().filter(|listed| !listed.uses_parent && !is_container(listed)).map(with_language).collect()
 }
 
 /// The body of a batch. The shop adds each delta to the quantity that it has at that moment, so a
@@ -109,8 +116,25 @@ pub(super) fn adjusted(body: &str, deltas: &[(i64, i64)]) -> Option<Vec<Adjusted
     deltas.iter().map(result).collect()
 }
 
-/// The SKU and quantity of each readable product line of an order.
-pub(super) fn ordered(order: &Json, settings: &Settings) -> Vec<(String, Decimal)> {
-    let line = |line: &Json| lines::sku(line, settings).zip(number(line, "quantity"));
+/// Each readable product line of an order.
+pub(super) fn ordered(order: &Json, channel: &str, settings: &Settings) -> Vec<Ordered> {
+    let line = |line: &Json| {
+        Some(Ordered {
+            line_id: id(line),
+            sku: lines::sku(line, settings),
+            variant_id: lines::variation(line).map(|id| variant_id(channel, &id)),
+            qty: number(line, "quantity")?.abs(),
+        })
+    };
     list(order, "line_items").into_iter().filter_map(line).collect()
+}
+
+/// Whether the shop has deducted an order's goods. It always does at these two statuses, and a
+/// webhook can leave before the lines are marked.
+pub(super) fn is_deducted(order: &Json) -> bool {
+    let is_mark = |entry: &Json| {
+        entry.text("key") == Some("_reduced_stock") && number(entry, "value").is_some_and(|qty| !qty.is_zero())
+    };
+    matches!(order.text("status"), Some("on-hold" | "processing"))
+        || list(order, "line_items").into_iter().flat_map(|line| list(line, "meta_data")).any(is_mark)
 }

@@ -1,5 +1,7 @@
 //! The table `shop_orders`: the last snapshot that was applied for each order of a shop.
 
+use std::time::Duration;
+
 use diesel::dsl::{exists, not};
 use diesel::prelude::*;
 
@@ -8,6 +10,9 @@ use super::{OrderKey, Shop};
 use crate::db::schema::{inbox_events, orders, shop_orders};
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
+
+/// For how long an order that does not change can [hold stock](ShopOrder::holds_stock).
+pub const STOCK_HOLD: Duration = Duration::from_hours(30 * 24);
 
 /// A row of `shop_orders`, without its key.
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable, Insertable, AsChangeset)]
@@ -27,11 +32,25 @@ pub struct ShopOrder {
     pub forget_at: Option<Timestamp>,
     /// The payload as it arrived, so that new settings apply to it. `None` once it is dropped.
     pub snapshot: Option<String>,
+    /// Whether the shop has deducted its goods, although it does not count as a purchase yet.
+    pub holds_stock: bool,
 }
 
 /// Loads the row of an order.
 pub fn find(db: &mut Db, key: &OrderKey) -> Result<Option<ShopOrder>, DbError> {
     Ok(on_db!(db, conn => of_order!(shop_orders, key).select(ShopOrder::as_select()).first(conn).optional())?)
+}
+
+/// Up to `limit` snapshots of the orders that [hold stock](ShopOrder::holds_stock).
+pub fn holding_stock(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
+    let found: Vec<Option<String>> = on_db!(db, conn => shop_orders::table
+        .filter(shop_orders::tenant_id.eq(&shop.tenant_id))
+        .filter(shop_orders::channel.eq(&shop.channel))
+        .filter(shop_orders::holds_stock)
+        .select(shop_orders::snapshot)
+        .limit(limit)
+        .load(conn))?;
+    Ok(found.into_iter().flatten().collect())
 }
 
 /// Inserts or replaces the row of an order.
@@ -50,8 +69,10 @@ pub fn save(db: &mut Db, key: &OrderKey, row: &ShopOrder) -> Result<(), DbError>
     Ok(())
 }
 
-/// Sets when the snapshot of an order is dropped.
+/// Sets when the snapshot of an order is dropped. One that holds stock is kept longer.
 pub(crate) fn keep_until(db: &mut Db, key: &OrderKey, forget_at: Timestamp) -> Result<(), DbError> {
+    let holds_stock = find(db, key)?.is_some_and(|row| row.holds_stock);
+    let forget_at = if holds_stock { forget_at.max(db.now()? + STOCK_HOLD) } else { forget_at };
     on_db!(db, conn => diesel::update(of_order!(shop_orders, key))
         .set(shop_orders::forget_at.eq(forget_at))
         .execute(conn))?;

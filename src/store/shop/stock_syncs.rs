@@ -44,6 +44,8 @@ impl StockSync {
 pub struct Lease {
     /// The row when the lease began.
     pub sync: StockSync,
+    /// The [`Ending::unverified`] of the last round.
+    pub unverified: String,
     token: String,
 }
 
@@ -56,6 +58,8 @@ pub struct Ending {
     pub is_complete: bool,
     /// How many of its writes had no response.
     pub lost_responses: i64,
+    /// The writes that the next round has to verify, as JSON.
+    pub unverified: String,
     /// The time until the next round.
     pub pause: Duration,
 }
@@ -128,17 +132,17 @@ pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lea
     let token = uuid::Uuid::new_v4().simple().to_string();
     let row = syncs::table.find((&sync.tenant_id, &sync.channel));
     let due = row.filter(is_active()).filter(syncs::next_round_at.le(now));
-    let claimed: Option<StockSync> = on_db!(db, conn => diesel::update(due)
+    let claimed: Option<(StockSync, String)> = on_db!(db, conn => diesel::update(due)
         .set((syncs::lease_token.eq(&token), syncs::next_round_at.eq(now + hold)))
-        .returning(StockSync::as_select())
+        .returning((StockSync::as_select(), syncs::unverified))
         .get_result(conn)
         .optional())?;
-    Ok(claimed.map(|sync| Lease { sync, token }))
+    Ok(claimed.map(|(sync, unverified)| Lease { sync, unverified, token }))
 }
 
 /// Extends a lease to `hold` from now. Returns `false` if it is lost, or the sync is disabled
 /// or paused.
-pub fn renew(db: &mut Db, Lease { sync, token }: &Lease, hold: Duration) -> Result<bool, DbError> {
+pub fn renew(db: &mut Db, Lease { sync, token, .. }: &Lease, hold: Duration) -> Result<bool, DbError> {
     let until = db.now()? + hold;
     let row = syncs::table.find((&sync.tenant_id, &sync.channel));
     let leased = row.filter(syncs::lease_token.eq(token)).filter(is_active());
@@ -146,7 +150,7 @@ pub fn renew(db: &mut Db, Lease { sync, token }: &Lease, hold: Duration) -> Resu
 }
 
 /// Records the end of a round and schedules the next, unless the lease is lost.
-pub fn release(db: &mut Db, Lease { sync, token }: &Lease, ending: &Ending) -> Result<(), DbError> {
+pub fn release(db: &mut Db, Lease { sync, token, .. }: &Lease, ending: &Ending) -> Result<(), DbError> {
     let now = db.now()?;
     let held = syncs::table.find((&sync.tenant_id, &sync.channel)).filter(syncs::lease_token.eq(token));
     on_db!(db, conn => diesel::update(held)
@@ -156,6 +160,7 @@ pub fn release(db: &mut Db, Lease { sync, token }: &Lease, ending: &Ending) -> R
             syncs::synced_at.eq(if ending.is_complete { Some(now) } else { sync.synced_at }),
             syncs::error.eq(ending.error.as_deref().map(connector::outcome::storable)),
             syncs::lost_responses.eq(sync.lost_responses + ending.lost_responses),
+            syncs::unverified.eq(&ending.unverified),
         ))
         .execute(conn))?;
     Ok(())

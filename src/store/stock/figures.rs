@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use connector::erp::mapping::Mappings;
 use connector::stock::{Figure, Figures};
 use diesel::prelude::*;
 use rust_decimal::Decimal;
@@ -12,12 +13,23 @@ use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 
-/// By SKU, what has to be subtracted from figures that are read after `now`: the pending and the
-/// reserved quantities. The caller should hold a snapshot.
-pub fn claims(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Result<BTreeMap<String, Decimal>, DbError> {
+/// By the ERP's product code, what has to be subtracted from figures that are read after `now`: the
+/// pending and the reserved quantities. The caller should hold a snapshot.
+pub fn claims(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    mappings: &Mappings,
+    now: db::Timestamp,
+) -> Result<BTreeMap<String, Decimal>, DbError> {
     let mut claims = BTreeMap::<String, Decimal>::new();
-    for (sku, qty) in pending::sums(db, tenant_id, now, None)?.into_iter().chain(reserved(db, tenant_id, None, now)?) {
-        *claims.entry(sku).or_default() += Decimal::from(qty);
+    for line in pending::lines(db, tenant_id, now)? {
+        if let Some(code) = mappings.code_of_line(&line) {
+            *claims.entry(code.to_owned()).or_default() += line.qty;
+        }
+    }
+    for (sku, qty) in reserved(db, tenant_id, None, now)? {
+        let code = mappings.code_of(Some(&sku), None).unwrap_or(&sku);
+        *claims.entry(code.to_owned()).or_default() += Decimal::from(qty);
     }
     Ok(claims)
 }

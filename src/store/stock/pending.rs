@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 
 use diesel::prelude::*;
 use diesel::sql_query;
-use diesel::sql_types::{Text, Timestamp};
+use diesel::sql_types::{Nullable, Text, Timestamp};
+use model::order::OrderLine;
 
 use super::Quantity;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::money::exact;
 use crate::on_db;
+use crate::store::order;
 
 /// The pending lines of the tenant `$1`, except those of the order `$2`. `$3` is the time of the
 /// oldest figure in question.
@@ -22,7 +24,7 @@ use crate::on_db;
 /// reopening, or by an operator's hand. Each condition repeats the predicate of a partial index,
 /// and `CROSS JOIN` keeps SQLite from starting with a large table.
 const LINES: &str = "\
-    SELECT l.order_id, l.line_no, l.sku, l.qty FROM ( \
+    SELECT l.order_id, l.line_no, l.sku, l.qty, l.document FROM ( \
         SELECT tenant_id, order_id FROM outbox \
         WHERE tenant_id = $1 AND destination = 'erp' AND state IN ('waiting', 'leased') \
         AND kind IN ('order.created', 'order.replaced', 'order.reopened', 'order.amended') \
@@ -35,8 +37,8 @@ const LINES: &str = "\
     ) AS unsent CROSS JOIN orders AS o CROSS JOIN order_lines AS l \
     WHERE o.tenant_id = $1 AND o.tenant_id = unsent.tenant_id AND o.order_id = unsent.order_id \
     AND o.order_id <> $2 AND o.status <> 'cancelled' \
-    AND l.tenant_id = o.tenant_id AND l.order_id = o.order_id AND l.kind = 'product' AND l.sku IS NOT NULL \
-    UNION SELECT l.order_id, l.line_no, l.sku, l.qty FROM ( \
+    AND l.tenant_id = o.tenant_id AND l.order_id = o.order_id AND l.kind = 'product' \
+    UNION SELECT l.order_id, l.line_no, l.sku, l.qty, l.document FROM ( \
         SELECT tenant_id, order_id, operation_id, status FROM orders \
         WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3 \
         UNION SELECT tenant_id, order_id, operation_id, status FROM orders \
@@ -54,10 +56,30 @@ const LINES: &str = "\
 
 #[derive(QueryableByName)]
 struct Line {
-    #[diesel(sql_type = Text)]
-    sku: String,
+    #[diesel(sql_type = Nullable<Text>)]
+    sku: Option<String>,
     #[diesel(sql_type = Text)]
     qty: String,
+    #[diesel(sql_type = Text)]
+    document: String,
+}
+
+fn load(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+    except: Option<&OrderId>,
+) -> Result<Vec<Line>, DbError> {
+    Ok(on_db!(db, conn => sql_query(LINES)
+        .bind::<Text, _>(tenant_id)
+        .bind::<Text, _>(except.map_or("", OrderId::as_str))
+        .bind::<Timestamp, _>(since)
+        .load(conn))?)
+}
+
+/// The lines that are pending for figures that were read at `since` or later.
+pub(super) fn lines(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Vec<OrderLine>, DbError> {
+    load(db, tenant_id, since, None)?.iter().map(|line| order::read(&line.document)).collect()
 }
 
 /// The pending quantities by SKU, without those of the order `except`. They are complete for the
@@ -68,13 +90,9 @@ pub(super) fn sums(
     since: db::Timestamp,
     except: Option<&OrderId>,
 ) -> Result<BTreeMap<String, Quantity>, DbError> {
-    let lines: Vec<Line> = on_db!(db, conn => sql_query(LINES)
-        .bind::<Text, _>(tenant_id)
-        .bind::<Text, _>(except.map_or("", OrderId::as_str))
-        .bind::<Timestamp, _>(since)
-        .load(conn))?;
     let mut sums = BTreeMap::new();
-    for Line { sku, qty } in lines {
+    for Line { sku, qty, .. } in load(db, tenant_id, since, except)? {
+        let Some(sku) = sku else { continue };
         let qty =
             exact(&qty).ok_or_else(|| DbError::Bug("the quantity of a stored line is not a number".to_owned()))?;
         let sum = sums.entry(sku).or_insert(Quantity::ZERO);

@@ -57,6 +57,17 @@ pub struct Facts {
     pub results: Results,
 }
 
+impl Facts {
+    /// Whether the shop has deducted goods for an order that may yet become a purchase.
+    pub(super) fn holds_stock(&self) -> bool {
+        let Facts { current, shop, ours, .. } = self;
+        let may_be_purchased =
+            matches!(current.stage, Stage::Open | Stage::Failed | Stage::Unknown) && !current.deleted;
+        let is_before_first_day = current.created_at.zip(shop.first_day).is_some_and(|(at, day)| at.date() < day);
+        current.stock_deducted && ours.is_none() && may_be_purchased && !is_before_first_day
+    }
+}
+
 /// What a plan needs to know of the shop.
 #[derive(Clone, Debug, Default)]
 pub struct ShopFacts {

@@ -350,14 +350,17 @@ impl Job<'_> {
                         crate::order::review(db, &key.tenant_id, order)?;
                     }
                     let stored = issues::of_order(db, &key)?;
+                    let holds_stock = facts.holds_stock();
                     let forget_at = if stored.iter().any(|(_, state)| *state == State::Open) {
                         None
                     } else if stored.iter().any(|(issue, _)| issue.code == IssueCode::PaymentAwaitingOrder) {
                         Some(now + key_retention)
+                    } else if holds_stock {
+                        Some(now + ttl.max(snapshots::STOCK_HOLD))
                     } else {
                         Some(now + ttl)
                     };
-                    snapshots::save(db, &key, &ShopOrder { forget_at, ..row })?;
+                    snapshots::save(db, &key, &ShopOrder { forget_at, holds_stock, ..row })?;
                     Ok(Some(stored))
                 })?;
                 match stored {

@@ -80,6 +80,7 @@ fn empty_row(event: &Event) -> ShopOrder {
         received_at: event.received_at,
         forget_at: None,
         snapshot: None,
+        holds_stock: false,
     }
 }
 

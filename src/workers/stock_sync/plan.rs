@@ -1,6 +1,6 @@
 //! The calculation of a round, as pure functions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use connector::stock::{Figure, Figures, Product, ProductId, ShopStock};
 use rust_decimal::Decimal;
@@ -9,9 +9,9 @@ use rust_decimal::prelude::ToPrimitive;
 /// What a round has read.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// The shop's products. They must have been read before everything else.
+    /// The shop's products, with the ERP's codes as SKUs. They are read before everything else.
     pub products: Vec<Product>,
-    /// The ERP's figures, less what is pending and reserved.
+    /// The ERP's figures, less what is pending, reserved and held in the shop.
     pub available: Figures,
     /// By SKU, the quantities in the shop's orders that are not imported as they are now. The ERP
     /// may or may not count them, so they only limit an increase.
@@ -85,13 +85,14 @@ pub struct Plan {
 /// Compares the shop with the ERP.
 #[must_use]
 pub fn plan(facts: &Facts) -> Plan {
-    let mut managed = HashMap::<&str, usize>::new();
+    let mut managed = HashMap::<&str, Vec<&Product>>::new();
     for product in &facts.products {
         if let Some(sku) = &product.sku {
-            *managed.entry(sku).or_default() += usize::from(product.stock != ShopStock::Unmanaged);
+            managed.entry(sku).or_default().extend((product.stock != ShopStock::Unmanaged).then_some(product));
         }
     }
     let mut plan = Plan::default();
+    let mut changed = HashSet::new();
     for product in facts.products.iter().filter(|product| product.stock != ShopStock::Unmanaged) {
         let sku = product.sku.clone().unwrap_or_else(|| format!("#{}", product.id.id));
         match quantities(product, &facts.available, &managed) {
@@ -99,7 +100,8 @@ pub fn plan(facts: &Facts) -> Plan {
                 let to = target(facts, &sku, from, available);
                 if delta(from, from, to) == 0 {
                     plan.unchanged += 1;
-                } else {
+                } else if changed.insert(sku.clone()) {
+                    // One translation in a round: the shop copies its quantity to the others.
                     plan.changes.push(Change { id: product.id, sku, from, to });
                 }
             }
@@ -107,7 +109,7 @@ pub fn plan(facts: &Facts) -> Plan {
         }
     }
     for (sku, _) in facts.available.iter().filter(|(_, figure)| matches!(figure, Figure::Quantity(_))) {
-        match managed.get(sku.as_str()) {
+        match managed.get(sku.as_str()).map(Vec::len) {
             None => plan.only_in_erp.push(sku.clone()),
             Some(0) => plan.unmanaged.push(sku.clone()),
             Some(_) => {}
@@ -120,16 +122,22 @@ pub fn plan(facts: &Facts) -> Plan {
 fn quantities(
     product: &Product,
     available: &Figures,
-    managed: &HashMap<&str, usize>,
+    managed: &HashMap<&str, Vec<&Product>>,
 ) -> Result<(Decimal, Decimal), Unknown> {
     let ShopStock::Quantity(in_shop) = product.stock else { return Err(Unknown::Shared) };
     let sku = product.sku.as_deref().ok_or(Unknown::NoSku)?;
     match available.get(sku).ok_or(Unknown::OnlyInShop)? {
         Figure::Untracked => Err(Unknown::Untracked),
         Figure::Ambiguous => Err(Unknown::AmbiguousInErp),
-        Figure::Quantity(_) if managed[sku] > 1 => Err(Unknown::AmbiguousInShop),
+        Figure::Quantity(_) if !is_one_product(&managed[sku]) => Err(Unknown::AmbiguousInShop),
         Figure::Quantity(available) => Ok((in_shop, *available)),
     }
+}
+
+/// Whether the products with one SKU are a single one, or its translations.
+fn is_one_product(products: &[&Product]) -> bool {
+    let languages: HashSet<&String> = products.iter().filter_map(|product| product.language.as_ref()).collect();
+    products.len() == 1 || languages.len() == products.len()
 }
 
 fn target(facts: &Facts, sku: &str, in_shop: Decimal, available: Decimal) -> Decimal {

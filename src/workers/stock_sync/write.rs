@@ -1,11 +1,14 @@
-//! Writes the changes of a round to the shop, in batches, each at most once.
+//! Writes the changes of a round to the shop, in batches, each at most once, and verifies them.
 
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
 use connector::shop::{ShopApi, ShopError, ShopErrorKind};
-use connector::stock::ShopStock;
+use connector::stock::{Adjusted, Product, ProductId, ShopStock};
+use rust_decimal::Decimal;
 
 use super::plan::{Change, delta};
+use super::unverified::Unverified;
 use super::{StockSyncer, SyncError};
 use crate::store::connection::deadline::work_until;
 use crate::store::shop::stock_syncs::Lease;
@@ -23,11 +26,52 @@ pub(super) struct Written {
     pub(super) changed: usize,
     /// The number of requests that the shop may or may not have executed.
     pub(super) lost: i64,
-    /// The SKUs that the shop did not change, each with the reason.
-    pub(super) rejected: Vec<(String, String)>,
+    /// The products that the shop did not change as requested, each with the reason.
+    pub(super) rejected: BTreeMap<ProductId, String>,
+    /// The writes of this round and of earlier ones that no listing has shown.
+    pub(super) unverified: Unverified,
 }
 
 impl StockSyncer {
+    /// Replaces the listed quantity of each suspect product with the true one, or rejects it.
+    pub(super) async fn probe_suspects(
+        &self,
+        lease: &Lease,
+        api: &dyn ShopApi,
+        products: &mut [Product],
+        written: &mut Written,
+    ) -> Result<(), SyncError> {
+        written.unverified.keep_suspects(products);
+        let mut suspects: Vec<&mut Product> =
+            products.iter_mut().filter(|product| written.unverified.contains(product.id)).collect();
+        suspects.sort_by_key(|product| product.id);
+        let groups = suspects.chunk_by_mut(|one, other| one.id.parent == other.id.parent);
+        let mut batches: Vec<_> = groups.flat_map(|group| group.chunks_mut(BATCH)).collect();
+        while let Some(batch) = batches.pop() {
+            let probes: Vec<(i64, i64)> = batch.iter().map(|product| (product.id.id, 0)).collect();
+            let results = match self.adjust(lease, api, batch[0].id.parent, &probes).await {
+                // One product that crashes the shop must not block the rest of its batch.
+                Err(SyncError::Write(error)) if may_have_run(&error) && batch.len() > 1 => {
+                    batches.extend(batch.chunks_mut(1));
+                    continue;
+                }
+                Err(SyncError::Write(error)) if may_have_run(&error) => {
+                    // The product is not to blame if the whole shop is down.
+                    api.products_by_id(batch[0].id.parent, &[batch[0].id.id]).await?;
+                    vec![Err(error.message)]
+                }
+                results => results?,
+            };
+            for (product, result) in batch.iter_mut().zip(results) {
+                match result {
+                    Ok(quantity) => product.stock = ShopStock::Quantity(quantity),
+                    Err(reason) => drop(written.rejected.insert(product.id, reason)),
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Goes on after a failed batch, because no product is in two of them, and returns its error.
     pub(super) async fn write(
         &self,
@@ -36,6 +80,7 @@ impl StockSyncer {
         mut changes: Vec<Change>,
         written: &mut Written,
     ) -> Result<(), SyncError> {
+        changes.retain(|change| !written.rejected.contains_key(&change.id));
         // A product that crashes the shop takes the rest of its batch with it. In a random order,
         // that is not the same rest in every round.
         let random = RandomState::new();
@@ -63,32 +108,112 @@ impl StockSyncer {
         batch: &[Change],
         written: &mut Written,
     ) -> Result<(), SyncError> {
-        let parent = batch[0].id.parent;
-        let ids = batch.iter().map(|change| change.id.id).collect::<Vec<_>>();
-        let products = api.products_by_id(parent, &ids).await.map_err(SyncError::Write)?;
-        let still_due = |change: &Change| {
-            let product = products.iter().find(|product| product.id == change.id)?;
-            let ShopStock::Quantity(current) = product.stock else { return None };
-            let delta = delta(change.from, current, change.to);
-            (delta != 0).then(|| ((change.id.id, delta), (change.sku.clone(), current)))
-        };
-        let (deltas, before): (Vec<_>, Vec<_>) = batch.iter().filter_map(still_due).unzip();
-        if deltas.is_empty() {
-            return Ok(());
-        }
-        let deadline = self.renew(lease).await?.ok_or(SyncError::LeaseLost)?;
-        let too_late = || ShopError { kind: ShopErrorKind::Overloaded, message: "the lease has ended".to_owned() };
-        let results = work_until(deadline, api.adjust_stock(parent, &deltas)).await.unwrap_or_else(|| Err(too_late()));
-        let results = results.inspect_err(|error| written.lost += i64::from(may_have_run(error)));
-        for ((sku, before), result) in before.into_iter().zip(results.map_err(SyncError::Write)?) {
-            match result {
-                Ok(after) if after == before => written.rejected.push((sku, "the quantity did not change".to_owned())),
-                Ok(_) => written.changed += 1,
-                Err(reason) => written.rejected.push((sku, reason)),
-            }
+        let quantities = self.current_quantities(lease, api, batch, &written.unverified).await?;
+        let steps = batch.iter().filter_map(|change| {
+            let before = *quantities.get(&change.id)?;
+            Some(Step { change, before, delta: delta(change.from, before, change.to) })
+        });
+        let steps: Vec<Step<'_>> = steps.filter(|step| step.delta != 0).collect();
+        let corrections = self.apply(lease, api, &steps, written).await?;
+        for Step { change, .. } in self.apply(lease, api, &corrections, written).await? {
+            written.rejected.insert(change.id, "the quantity stays too high".to_owned());
         }
         Ok(())
     }
+
+    /// The quantities of a batch just before it is written.
+    async fn current_quantities(
+        &self,
+        lease: &Lease,
+        api: &dyn ShopApi,
+        batch: &[Change],
+        unverified: &Unverified,
+    ) -> Result<HashMap<ProductId, Decimal>, SyncError> {
+        let parent = batch[0].id.parent;
+        let ids: Vec<i64> = batch.iter().map(|change| change.id.id).collect();
+        let mut quantities = HashMap::new();
+        let mut probes = Vec::new();
+        for product in api.products_by_id(parent, &ids).await.map_err(SyncError::Write)? {
+            if unverified.contains(product.id) {
+                probes.push((product.id.id, 0));
+            } else if let ShopStock::Quantity(quantity) = product.stock {
+                quantities.insert(product.id, quantity);
+            }
+        }
+        for (&(id, _), result) in probes.iter().zip(self.adjust(lease, api, parent, &probes).await?) {
+            quantities.extend(result.ok().map(|quantity| (ProductId { parent, id }, quantity)));
+        }
+        Ok(quantities)
+    }
+
+    /// Sends deltas, and returns the corrections of the quantities that came out too high. A lower
+    /// one than expected is a sale, or else the next round raises it.
+    async fn apply<'a>(
+        &self,
+        lease: &Lease,
+        api: &dyn ShopApi,
+        steps: &[Step<'a>],
+        written: &mut Written,
+    ) -> Result<Vec<Step<'a>>, SyncError> {
+        let parent = steps.first().and_then(|step| step.change.id.parent);
+        let deltas: Vec<(i64, i64)> = steps.iter().map(|step| (step.change.id.id, step.delta)).collect();
+        let results = self.adjust(lease, api, parent, &deltas).await;
+        let is_lost = matches!(&results, Err(SyncError::Write(error)) if may_have_run(error));
+        written.lost += i64::from(is_lost);
+        if is_lost || results.is_ok() {
+            for Step { change, .. } in steps {
+                written.unverified.add(change.id, change.from);
+            }
+        }
+        let mut corrections = Vec::new();
+        for (step, result) in steps.iter().zip(results?) {
+            let change = step.change;
+            let expected = step.before + Decimal::from(step.delta);
+            match result {
+                Err(reason) => drop(written.rejected.insert(change.id, reason)),
+                Ok(after) if after == step.before => {
+                    written.rejected.insert(change.id, "the quantity did not change".to_owned());
+                }
+                Ok(after) if after > expected.max(change.to) => {
+                    corrections.push(Step { change, before: after, delta: delta(after, after, change.to) });
+                }
+                Ok(_) => written.changed += 1,
+            }
+        }
+        Ok(corrections)
+    }
+
+    /// Sends one request under the lease. Only one that a rate limit has turned away is repeated.
+    async fn adjust(
+        &self,
+        lease: &Lease,
+        api: &dyn ShopApi,
+        parent: Option<i64>,
+        deltas: &[(i64, i64)],
+    ) -> Result<Vec<Adjusted>, SyncError> {
+        if deltas.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut retries = 0;
+        loop {
+            let deadline = self.renew(lease).await?.ok_or(SyncError::LeaseLost)?;
+            let error = match work_until(deadline, api.adjust_stock(parent, deltas)).await {
+                Some(Ok(results)) => return Ok(results),
+                Some(Err(error)) => error,
+                None => ShopError { kind: ShopErrorKind::Overloaded, message: "the lease has ended".to_owned() },
+            };
+            tokio::time::sleep(error.rate_limit_delay(retries).ok_or(SyncError::Write(error))?).await;
+            retries += 1;
+        }
+    }
+}
+
+/// One delta towards a change.
+struct Step<'a> {
+    change: &'a Change,
+    /// The quantity that the delta is meant for.
+    before: Decimal,
+    delta: i64,
 }
 
 /// Whether the shop may have executed a request that failed. Otherwise it takes no request at all.

@@ -3,7 +3,9 @@
 mod calculation;
 mod fakes;
 mod levels;
+mod plugins;
 mod rounds;
+mod unexported;
 
 use std::process::Output;
 use std::time::Duration;

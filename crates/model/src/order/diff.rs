@@ -3,10 +3,11 @@
 
 use std::fmt;
 
+use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
 use super::{Address, Attribute, LineKind, Order, OrderLine};
-use crate::money::Currency;
+use crate::money::{Currency, exact};
 
 /// What a [`Difference`] is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +57,18 @@ pub struct Difference {
 }
 
 impl Difference {
+    /// The quantity of a line's goods that the order did not have before this change.
+    #[must_use]
+    pub fn added_to(&self, line: &OrderLine) -> Decimal {
+        let quantity = |text: &str| exact(text).unwrap_or_default();
+        match self.field {
+            _ if self.line != name(line) => Decimal::ZERO,
+            Field::Quantity => (quantity(&self.new) - quantity(&self.old)).max(Decimal::ZERO),
+            Field::Product => line.qty,
+            _ => Decimal::ZERO,
+        }
+    }
+
     /// The change that takes this one back.
     #[must_use]
     pub fn reversed(&self) -> Difference {

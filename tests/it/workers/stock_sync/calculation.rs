@@ -5,7 +5,13 @@ use order_service::workers::stock_sync::plan::{Facts, Unknown, delta, plan};
 use rust_decimal::Decimal;
 
 fn product(id: i64, sku: &str, stock: ShopStock) -> Product {
-    Product { id: ProductId { parent: None, id }, sku: (!sku.is_empty()).then(|| sku.to_owned()), stock }
+    Product {
+        id: ProductId { parent: None, id },
+        sku: (!sku.is_empty()).then(|| sku.to_owned()),
+        stock,
+        language: None,
+        has_variations: false,
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ use support::scripted::Behaviour;
 
 /// The names of the shop's requests in a script.
 pub const WRITE: &str = "batch";
+const PROBE: &str = "probe";
 pub const ORDERS: &str = "orders";
 
 /// The first request of a reading of the ERP's stock.
@@ -21,6 +22,12 @@ pub const ERP_STOCK: &str = "stock.warehouse/search_read";
 pub struct Store {
     /// Products and variations, by id.
     pub products: BTreeMap<i64, Value>,
+    /// What a cache lists instead of `products`.
+    pub cached: Option<BTreeMap<i64, Value>>,
+    /// What a plugin does after each batch.
+    pub after_batch: Option<fn(&mut Store)>,
+    /// The highest quantity that a change has led to.
+    pub peak: i64,
     pub orders: Vec<Value>,
     /// The product whose update is rejected.
     pub locked: Option<i64>,
@@ -55,7 +62,11 @@ impl Store {
     }
 
     fn adjust(&mut self, id: i64, delta: i64) {
-        let quantity = self.quantity(id) + delta;
+        self.set(id, self.quantity(id) + delta);
+    }
+
+    pub fn set(&mut self, id: i64, quantity: i64) {
+        self.peak = self.peak.max(quantity);
         self.products.get_mut(&id).expect("it exists")["stock_quantity"] = quantity.into();
     }
 
@@ -91,8 +102,8 @@ impl Store {
         let is_included =
             |id: i64| parameter("include").is_none_or(|ids| ids.split(',').any(|one| one == id.to_string()));
         let page: usize = parameter("page").map_or(1, |page| page.parse().expect("a number"));
-        let found =
-            self.products.iter().filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])));
+        let products = self.cached.as_ref().unwrap_or(&self.products);
+        let found = products.iter().filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])));
         found.map(|(_, product)| product).skip(100 * (page - 1)).take(100).collect()
     }
 
@@ -111,12 +122,18 @@ impl Store {
                 results.push(self.products[&id].clone());
             }
         }
+        if let Some(plugin) = self.after_batch {
+            plugin(self);
+        }
         ok(&json!({ "update": results }))
     }
 }
 
 impl Behaviour for Store {
     fn name(request: &Request) -> String {
+        if request.body.contains(r#""inventory_delta":0"#) {
+            return PROBE.to_owned();
+        }
         let path = request.path.split('?').next().unwrap_or_default();
         path.rsplit('/').next().unwrap_or_default().to_owned()
     }

@@ -195,12 +195,7 @@ on_either_database! {
         assert!(fixture.round().await.is_some());
         assert_eq!((fixture.store.requests(WRITE), world.count("stock")), (12, 600));
         let wrong = || (1..=600).filter(|id| fixture.quantity(*id) != 5).count();
-        // Each round gets through half of what is left behind the bad product, on average.
-        for _ in 0..40 {
-            if wrong() > 1 {
-                fixture.round().await;
-            }
-        }
+        fixture.round().await;
         assert_eq!((wrong(), fixture.quantity(2)), (1, 0));
     }
 

@@ -1,0 +1,73 @@
+//! The goods that a shop has sold or set aside, and that no message takes to the ERP.
+
+use connector::shop::ShopConnector;
+use connector::stock::Ordered;
+use model::order::Order;
+use rust_decimal::Decimal;
+
+use crate::db::{Db, DbError};
+use crate::issues::{self, Issue, IssueCode, State};
+use crate::order::ledger;
+use crate::store::order;
+use crate::store::shop::{OrderKey, Shop, events, snapshots};
+
+/// The most orders of each kind that a round reads. With more, it only lowers quantities.
+const MAX_ORDERS: u16 = 500;
+
+pub(super) struct Unexported {
+    /// Deducted by the shop for orders that are no purchases yet. The ERP does not count them.
+    pub(super) held: Vec<Ordered>,
+    /// In orders that wait in the inbox or have an issue. The ERP may or may not count them.
+    pub(super) in_doubt: Vec<Ordered>,
+    /// Whether these are all.
+    pub(super) is_complete: bool,
+}
+
+/// The caller should hold a snapshot.
+pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> Result<Unexported, DbError> {
+    let ordered = |payload: &String| connector.ordered(payload, &shop.channel, &shop.settings);
+    let holding = snapshots::holding_stock(db, shop, MAX_ORDERS.into())?;
+    let queued = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
+    let with_issues = issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, MAX_ORDERS.into())?;
+
+    let mut in_doubt: Vec<Ordered> = queued.iter().flat_map(ordered).collect();
+    for order_id in &with_issues {
+        let key = shop.order_key(order_id);
+        let row = snapshots::find(db, &key)?.filter(|row| !row.holds_stock);
+        let Some(payload) = row.and_then(|row| row.snapshot) else { continue };
+        let ours = active_order(db, &key)?;
+        let stored = issues::of_order(db, &key)?.into_iter();
+        let open: Vec<Issue> = stored.filter(|(_, state)| *state == State::Open).map(|(issue, _)| issue).collect();
+        for line in ordered(&payload) {
+            let exported = ours.as_ref().map_or(Decimal::ZERO, |ours| exported(&line, ours, &open));
+            in_doubt.push(Ordered { qty: (line.qty - exported).max(Decimal::ZERO), ..line });
+        }
+    }
+    Ok(Unexported {
+        held: holding.iter().flat_map(ordered).collect(),
+        in_doubt,
+        is_complete: [holding, queued, with_issues].iter().all(|orders| orders.len() < usize::from(MAX_ORDERS)),
+    })
+}
+
+fn active_order(db: &mut Db, key: &OrderKey) -> Result<Option<Order>, DbError> {
+    let Some(row) = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)? else {
+        return Ok(None);
+    };
+    let ledger = ledger::load(db, &key.tenant_id, &row)?;
+    Ok(ledger.state.is_active().then_some(ledger.order))
+}
+
+/// The quantity of a shop's line that is in the ERP or pending, in spite of the order's issues.
+fn exported(theirs: &Ordered, ours: &Order, open: &[Issue]) -> Decimal {
+    let line = theirs.line_id.as_ref().and_then(|id| ours.line(id));
+    let Some(line) = line.filter(|line| line.sku == theirs.sku) else { return Decimal::ZERO };
+    let missing = |issue: &Issue| match issue.code {
+        // Our order has these changes, and the ERP does not.
+        IssueCode::ChangeRejected => issue.params.changes.iter().map(|change| change.added_to(line)).sum(),
+        // Our order does not tell what the ERP has of the shop's.
+        IssueCode::OrderIdReused | IssueCode::ChangeReverted => line.qty,
+        _ => Decimal::ZERO,
+    };
+    (line.qty - open.iter().map(missing).sum::<Decimal>()).max(Decimal::ZERO)
+}

@@ -1,0 +1,58 @@
+//! Which of a shop's sales a round subtracts from the ERP's figure.
+
+use serde_json::json;
+
+use super::Fixture;
+use super::fakes::Store;
+use support::world::{World, on_either_database};
+
+support::on_both_databases! {
+    async fn a_piece_that_is_deducted_before_its_purchase_is_not_put_back(world: World) {
+        let fixture = Fixture::new(&world, 10, 10);
+        fixture.store.with(|store| {
+            store.sell();
+            store.orders[0]["status"] = json!("pending");
+            store.orders[0]["line_items"][0]["meta_data"] = json!([{"key": "_reduced_stock", "value": "1"}]);
+        });
+        assert_eq!((fixture.round().await, fixture.quantity(1), world.count("orders")), (None, 9, 0));
+        fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 5));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 4));
+        fixture.store.with(Store::cancel);
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 5));
+    }
+}
+
+on_either_database! {
+    async fn an_issue_holds_back_only_what_the_erp_lacks(world: World) {
+        let fixture = Fixture::new(&world, 10, 10);
+        fixture.store.with(Store::sell);
+        fixture.round().await;
+        fixture.relay.drain(&world).await;
+        fixture.store.with(|store| {
+            store.orders[0]["currency"] = json!("");
+            store.orders[0]["line_items"][0]["quantity"] = json!(3);
+            store.orders[0]["date_modified_gmt"] = json!("2026-12-18T11:00:00");
+        });
+        fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 20));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 17));
+        assert_eq!(fixture.issues(), ["order_unreadable"]);
+    }
+
+    async fn mappings_of_the_desk_apply_to_products_and_to_pending_lines(world: World) {
+        let fixture = Fixture::new(&world, 10, 10);
+        let mappings = json!({"sku:old": "NEW", "sku:SHIRT": "XL", "variant:SHIRT (woocommerce/sk#11)": "XL"});
+        world.database().execute(&format!("UPDATE connections SET mappings = '{mappings}'"));
+        fixture.store.with(|store| {
+            store.add(2, "old", 0);
+            store.add_with(10, "SHIRT", &json!({"type": "variable"}));
+            for id in [11, 12] {
+                store.add_with(id, "SHIRT", &json!({"type": "variation", "parent_id": 10}));
+            }
+            store.sell();
+            store.orders[0]["line_items"][0]["sku"] = json!("SHIRT");
+            store.orders[0]["line_items"][0]["variation_id"] = json!(11);
+        });
+        fixture.erp.with(|erp| erp.on_hand.extend(["NEW", "XL"].map(|sku| (sku.to_owned(), 7))));
+        assert_eq!((fixture.round().await, [2, 10, 11, 12].map(|id| fixture.quantity(id))), (None, [7, 0, 6, 0]));
+    }
+}
