@@ -83,8 +83,8 @@ async fn store_event(
     let connector = connector.ok_or_else(|| Problem::unavailable("The service has no connector for this shop.", 60))?;
     let header = |name: &str| Some(request.headers().get(name)?.to_str().ok()?.to_owned());
     let webhook = Webhook { header: &header, body: &body };
-    let secret = state.config.secrets.get(&shop.secret_name);
-    match connector.authenticate(&webhook, secret) {
+    let secret = shop.webhook_secret(&state.config.secrets);
+    match connector.authenticate(&webhook, secret.as_deref()) {
         Authentication::Valid => {}
         Authentication::Ping => return Ok(HttpResponse::Ok().finish()),
         Authentication::Unsigned => return Err(unsigned().into()),
@@ -143,13 +143,17 @@ fn unsigned() -> Problem {
 
 /// The error message to store for the operator, and the problem to return to the shop.
 fn invalid_signature(shop: &Shop, has_secret: bool) -> (String, Problem) {
-    let name = &shop.secret_name;
+    let name = shop.secret_variable();
+    if has_secret && shop.secret_name.is_empty() {
+        let message = format!("Invalid webhook signature. If {name} has changed, restart and repeat 'shop connect'.");
+        return (message, unsigned());
+    }
     if has_secret {
         let message =
             format!("Invalid webhook signature. Set the secret of the shop's webhooks to the value of {name}.");
         return (message, unsigned());
     }
-    log::error!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), variable = name.as_str(); "the webhook secret is not set");
+    log::error!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), variable = name; "the webhook secret is not set");
     let message = format!("The environment variable {name} is not set. Set it and restart the service.");
     (message, Problem::unavailable("This shop's webhook secret is not configured.", 60))
 }

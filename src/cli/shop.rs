@@ -17,9 +17,14 @@ use serde_json::{Value, json};
 
 use super::{CliError, connection, hint, open_existing, printable};
 
+mod connect;
+
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Connect a shop or update its connection. Prints its webhook URL, which never changes.
+    /// Connect a shop: register it, create or repair its webhooks, and notify it of shipments.
+    /// It is safe to repeat, and an omitted option keeps its value.
+    Connect(connect::Connect),
+    /// Register a shop whose webhooks you create by hand. Prints its webhook URL, which never changes.
     Set(Set),
     /// Notify a shop from now on of shipments and of cancellations made in the ERP.
     #[command(alias = "tell")]
@@ -34,7 +39,7 @@ pub(crate) enum Command {
     Resume(ShopName),
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(crate) struct ShopName {
     /// The tenant. 'key add' creates one.
     #[arg(long)]
@@ -44,7 +49,7 @@ pub(crate) struct ShopName {
     channel: String,
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(crate) struct Set {
     #[command(flatten)]
     shop_name: ShopName,
@@ -106,7 +111,8 @@ fn platforms() -> impl Iterator<Item = &'static str> {
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     let mut db = open_existing(config)?;
     match command {
-        Command::Set(args) => set(config, &mut db, args)?,
+        Command::Connect(args) => connect::run(config, &mut db, &args)?,
+        Command::Set(args) => set(config, &mut db, &args)?,
         Command::Notify(args) => notify(config, &mut db, args)?,
         Command::Check(shop_name) => {
             let outbound =
@@ -168,7 +174,20 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
     connection::set(config, db, &Connection { url, secret_name, options: options.to_string(), ..bare })
 }
 
-fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
+fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
+    check_secret(config, "--secret-env", &args.secret_env)?;
+    let (shop, connector) = prepare(config, db, args)?;
+    if args.dry_run {
+        return Ok(());
+    }
+    hint(connector.setup_instructions(&shop.secret_name));
+    save(db, &shop, args.from)?;
+    writeln!(stdout(), "http://{}{}{}", config.bind, shop::WEBHOOK_PREFIX, shop.path)?;
+    Ok(())
+}
+
+/// Validates the options, and returns the shop that they describe without saving it.
+fn prepare(config: &Config, db: &mut Db, args: &Set) -> Result<(Shop, &'static dyn ShopConnector), CliError> {
     let ShopName { tenant, channel } = &args.shop_name;
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
@@ -176,13 +195,15 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     if !shop::is_channel(channel) {
         return Err("--channel must have 1 to 64 visible ASCII characters, such as woocommerce/sk".into());
     }
-    check_secret(config, "--secret-env", &args.secret_env)?;
     if let Some(name) = &args.api_key_env {
+        if name.starts_with(SECRET_PREFIX) && config.secrets.get(name).is_none() {
+            return Err(format!("the variable {name} is not set. Write it into .env, as {name}=ck_…:cs_…").into());
+        }
         check_secret(config, "--api-key-env", name)?;
     }
     let known = shop::find(db, tenant, channel)?;
     let connector = connectors::shop(&args.kind).ok_or("there is no connector of this --kind")?;
-    let (settings, since) = settings(db, connector, &args, known.as_ref())?;
+    let (settings, since) = settings(db, connector, args, known.as_ref())?;
     if args.from.is_none() && known.as_ref().is_some_and(|known| known.settings != settings) {
         hint(
             "The settings have changed. Orders that the old ones skipped are imported only if you add --from with their date.",
@@ -195,7 +216,7 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
         Shop { seen_until: since.map_or(new.seen_until, |since| since.and_time(NaiveTime::MIN)), ..new }
     };
     let seen_until = args.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
-    let Set { secret_env: secret_name, url, api_key_env: api_key_name, .. } = args;
+    let Set { secret_env: secret_name, url, api_key_env: api_key_name, .. } = args.clone();
     let page_size = shop::MAX_PAGE;
     let next_poll_at = db.now()?;
     // The next poll finds an error again if it persists. Without polling, a webhook error is the
@@ -211,18 +232,15 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
             print_import_preview(config, &shop, from)?;
         }
     }
-    if args.dry_run {
-        return Ok(());
-    }
-    hint(connector.setup_instructions(&shop.secret_name));
-    let address = format!("http://{}{}{}", config.bind, shop::WEBHOOK_PREFIX, shop.path);
+    Ok((shop, connector))
+}
+
+fn save(db: &mut Db, shop: &Shop, from: Option<NaiveDate>) -> Result<(), CliError> {
     // Before saving, because the shop is polled as soon as it is saved.
-    if args.from.is_some() && shop.url.is_some() {
-        snapshots::delete_skipped(db, &shop)?;
+    if from.is_some() && shop.url.is_some() {
+        snapshots::delete_skipped(db, shop)?;
     }
-    save_shop(db, shop)?;
-    writeln!(stdout(), "{address}")?;
-    Ok(())
+    Ok(save_shop(db, shop.clone())?)
 }
 
 /// The shop's settings, and the date from which orders are imported: the requested one, else the
@@ -265,7 +283,7 @@ fn print_import_preview(config: &Config, shop: &Shop, from: NaiveDate) -> Result
 }
 
 fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
-    check_secret(config, "the shop", &shop.secret_name)?;
+    check_secret(config, "the shop", shop.secret_variable())?;
     for (_, error, since) in shop.errors() {
         writeln!(stdout(), "error since {}: {}", db::rfc3339(since), printable(error))?;
     }

@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
 
+use crate::config::Secrets;
 use crate::db::schema::{operations, orders, shops};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -41,7 +44,8 @@ pub struct Shop {
     pub path: String,
     /// The platform: a `ShopConnector::kind`.
     pub kind: String,
-    /// The name of the environment variable that holds the webhook secret.
+    /// The name of the environment variable that holds the webhook secret. If it is empty, the
+    /// secret is derived from the API key.
     pub secret_name: String,
     /// The name of the environment variable that holds the key of the shop's API.
     pub api_key_name: Option<String>,
@@ -92,6 +96,26 @@ impl Shop {
     #[must_use]
     pub fn name(&self) -> String {
         format!("{}/{}", self.tenant_id, self.channel)
+    }
+
+    /// The name of the variable that [`Shop::webhook_secret`] needs.
+    #[must_use]
+    pub fn secret_variable(&self) -> &str {
+        self.api_key_name.as_deref().filter(|_| self.secret_name.is_empty()).unwrap_or(&self.secret_name)
+    }
+
+    /// The secret of its webhooks, if its variable is set. The shop shows it to its staff, so a
+    /// derived one does not reveal the API key. Frozen: shops store the result.
+    #[must_use]
+    pub fn webhook_secret(&self, secrets: &Secrets) -> Option<String> {
+        let value = secrets.get(self.secret_variable())?;
+        if !self.secret_name.is_empty() {
+            return Some(value.to_owned());
+        }
+        let key = Some(value.trim()).filter(|key| !key.is_empty())?;
+        let mut mac = Hmac::<Sha256>::new_from_slice(key.as_bytes()).ok()?;
+        mac.update(self.path.as_bytes());
+        Some(hex::encode(mac.finalize().into_bytes()))
     }
 
     /// The current errors of its webhooks and its poll, each with its start time.

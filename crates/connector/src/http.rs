@@ -104,6 +104,8 @@ model::token_enum! {
         Shop = "the shop",
         /// The incoming webhook of the operators' chat.
         Chat = "the webhook",
+        /// This service, at its public URL.
+        Service = "the service",
     }
 }
 

@@ -13,7 +13,7 @@ use model::time::Timestamp;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-use crate::http::Client;
+use crate::http::{Client, Request};
 use crate::stock::{Adjusted, Ordered, Product, Progress};
 use crate::{Access, Failure, Settings};
 
@@ -29,6 +29,12 @@ pub trait ShopConnector: Send + Sync {
 
     /// Instructions for setting up the webhooks. `secret_name` is the variable with their secret.
     fn setup_instructions(&self, secret_name: &str) -> String;
+
+    /// The topics for which a shop needs a webhook.
+    fn topics(&self) -> &'static [&'static str];
+
+    /// Makes a request a signed [`Authentication::Ping`], which tests a webhook URL and its secret.
+    fn signed_ping(&self, request: Request, secret: &str) -> Request;
 
     /// Validates a shop's settings, a JSON object, and returns its `since`: the first day (UTC)
     /// whose orders are imported.
@@ -103,7 +109,7 @@ pub enum Authentication {
     Invalid,
     /// It has no signature.
     Unsigned,
-    /// An unsigned connectivity test, which expects 200 and carries no data.
+    /// A connectivity test, which expects 200 and carries no data.
     Ping,
 }
 
@@ -316,6 +322,12 @@ pub trait ShopApi: Send + Sync {
     /// The shop's webhooks whose URL ends with `path`.
     async fn webhooks(&self, path: &str) -> ShopResult<Vec<WebhookStatus>>;
 
+    /// Creates an active webhook.
+    async fn create_webhook(&self, topic: &str, target: WebhookTarget<'_>) -> ShopResult<()>;
+
+    /// Makes a webhook active, and replaces its URL and secret if there is a `target`.
+    async fn activate_webhook(&self, id: &str, target: Option<WebhookTarget<'_>>) -> ShopResult<()>;
+
     /// The numbers of the orders created on `day` or later, oldest first.
     async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>>;
 
@@ -337,12 +349,27 @@ pub trait ShopApi: Send + Sync {
 /// A webhook as it is configured in the shop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookStatus {
+    /// Its id in the shop.
+    pub id: String,
+    /// Where it is sent.
+    pub url: String,
     /// Its topic, in the platform's terms.
     pub topic: String,
     /// Its status, in the platform's terms.
     pub status: String,
     /// Whether the shop sends it.
     pub active: bool,
+    /// Whether it has the status that the shop sets after failed deliveries, as opposed to a pause.
+    pub disabled: bool,
+}
+
+/// Where a shop sends its webhooks.
+#[derive(Clone, Copy)]
+pub struct WebhookTarget<'a> {
+    /// The service's public webhook URL for the shop.
+    pub url: &'a str,
+    /// The secret of the signatures.
+    pub secret: &'a str,
 }
 
 /// Why a request to a shop's API failed.

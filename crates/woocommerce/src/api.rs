@@ -1,7 +1,10 @@
 //! The paths of the REST API, and the parsing of its responses.
 
+use std::hash::{BuildHasher, RandomState};
+
 use chrono::{NaiveDate, TimeDelta, TimeZone, Timelike};
 use chrono_tz::{TZ_VARIANTS, Tz};
+use connector::shop::WebhookStatus;
 use model::json::{self, Json};
 use model::time::Timestamp;
 use serde::de::IgnoredAny;
@@ -97,7 +100,12 @@ pub const ANY: &str = "/wp-json/wc/v3/orders?per_page=1&_fields=id,status";
 pub const NO_ORDER: &str = "order_invalid_id";
 
 /// The path of the shop's webhooks.
-pub const WEBHOOKS: &str = "/wp-json/wc/v3/webhooks?per_page=100";
+pub const WEBHOOKS: &str = "/wp-json/wc/v3/webhooks";
+
+/// A random value for the parameter `_`, which defeats most caches.
+pub(super) fn nonce() -> u64 {
+    RandomState::new().hash_one(())
+}
 
 /// The most orders in a response: twice the largest page that is requested.
 const MAX_ORDERS: usize = 200;
@@ -205,12 +213,22 @@ pub fn error_message(body: &str) -> String {
     message.or_else(title).unwrap_or_default()
 }
 
-/// The topic and status of each webhook whose URL ends with `path`. `None` if it is not a list.
+/// The listed webhooks. `None` if it is not a list.
 #[must_use]
-pub fn webhooks(body: &str, path: &str) -> Option<Vec<(String, String)>> {
-    let body = read(body)?;
-    let ours = body.as_array()?.iter().filter(|hook| hook.text("delivery_url").is_some_and(|url| url.ends_with(path)));
-    Some(ours.filter_map(|hook| Some((hook.text("topic")?.to_owned(), hook.text("status")?.to_owned()))).collect())
+pub fn webhooks(body: &str) -> Option<Vec<WebhookStatus>> {
+    let webhook = |hook: &Json| {
+        let field = |name| hook.text(name).unwrap_or_default().to_owned();
+        let status = field("status");
+        WebhookStatus {
+            id: id(hook).unwrap_or_default(),
+            url: field("delivery_url"),
+            topic: field("topic"),
+            active: status == "active",
+            disabled: status == "disabled",
+            status,
+        }
+    };
+    Some(read(body)?.as_array()?.iter().map(webhook).collect())
 }
 
 /// The number of each listed order. `None` if it is not a list.

@@ -7,7 +7,9 @@ use chrono::NaiveDate;
 use connector::Failure;
 use connector::http::{Client, Peer, Response, retry_after};
 use connector::outcome::shortened;
-use connector::shop::{ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus};
+use connector::shop::{
+    ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus, WebhookTarget,
+};
 use connector::stock::{Adjusted, Product, Progress};
 use model::json::Json;
 use model::money::Currency;
@@ -22,7 +24,7 @@ use super::{Settings, api, refund};
 /// The response size limit in bytes: a page of large orders.
 const MAX_RESPONSE: usize = 16 * 1024 * 1024;
 
-/// The most pages that [`ShopApi::order_numbers`] reads.
+/// The most pages of order numbers or webhooks that are read.
 const MAX_PAGES: u32 = 100;
 
 const NO_WRITE_ACCESS: &str = "the key has no write access: change it in WooCommerce > Settings > Advanced > REST API";
@@ -74,6 +76,22 @@ impl RestClient {
             tokio::time::sleep(delay.ok_or(error)?).await;
             retries += 1;
         }
+    }
+
+    /// Sends a POST once, and returns the body of its response.
+    async fn post(&self, path: &str, json: String) -> Result<String, ShopError> {
+        let (url, response) = self.send(path, Some(json)).await?;
+        check_status(&url, &response).map_err(|error| match error.kind {
+            ShopErrorKind::Denied => ShopError { message: NO_WRITE_ACCESS.to_owned(), ..error },
+            // The usual advice promises a retry.
+            ShopErrorKind::Overloaded => {
+                let status = response.status;
+                let quote = quote(&response.body);
+                ShopError { message: format!("the shop responds with the status {status}{quote}"), ..error }
+            }
+            _ => error,
+        })?;
+        Ok(response.body)
     }
 
     /// Returns `None` if WooCommerce itself says that the order does not exist. A proxy's 404 is
@@ -171,9 +189,36 @@ impl ShopApi for RestClient {
     }
 
     async fn webhooks(&self, path: &str) -> ShopResult<Vec<WebhookStatus>> {
-        let webhooks = self.get(api::WEBHOOKS, |body| api::webhooks(body, path)).await?;
-        let describe = |(topic, status): (String, String)| WebhookStatus { active: status == "active", topic, status };
-        Ok(webhooks.into_iter().map(describe).collect())
+        let mut ours = Vec::new();
+        for page in 1..=MAX_PAGES {
+            let listing = format!("{}?per_page=100&page={page}&_={}", api::WEBHOOKS, api::nonce());
+            let found = self.get(&listing, api::webhooks).await?;
+            let is_last = found.len() < 100;
+            ours.extend(found.into_iter().filter(|webhook| webhook.url.ends_with(path)));
+            if is_last {
+                break;
+            }
+        }
+        Ok(ours)
+    }
+
+    async fn create_webhook(&self, topic: &str, target: WebhookTarget<'_>) -> ShopResult<()> {
+        let webhook = json!({
+            "name": format!("Order service: {topic}"),
+            "topic": topic,
+            "status": "active",
+            "delivery_url": target.url,
+            "secret": target.secret,
+        });
+        self.post(api::WEBHOOKS, webhook.to_string()).await.map(drop)
+    }
+
+    async fn activate_webhook(&self, id: &str, target: Option<WebhookTarget<'_>>) -> ShopResult<()> {
+        let changes = match target {
+            Some(target) => json!({ "status": "active", "delivery_url": target.url, "secret": target.secret }),
+            None => json!({ "status": "active" }),
+        };
+        self.post(&format!("{}/{id}", api::WEBHOOKS), changes.to_string()).await.map(drop)
     }
 
     async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>> {
@@ -218,18 +263,8 @@ impl ShopApi for RestClient {
 
     async fn adjust_stock(&self, parent: Option<i64>, deltas: &[(i64, i64)]) -> ShopResult<Vec<Adjusted>> {
         let path = format!("{}/batch", stock::collection(parent));
-        let (url, response) = self.send(&path, Some(stock::batch(deltas))).await?;
-        check_status(&url, &response).map_err(|error| match error.kind {
-            ShopErrorKind::Denied => ShopError { message: NO_WRITE_ACCESS.to_owned(), ..error },
-            // The usual advice promises a retry.
-            ShopErrorKind::Overloaded => {
-                let status = response.status;
-                let quote = quote(&response.body);
-                ShopError { message: format!("the shop responds with the status {status}{quote}"), ..error }
-            }
-            _ => error,
-        })?;
-        stock::adjusted(&response.body, deltas).ok_or_else(|| unexpected_body(&response.body))
+        let body = self.post(&path, stock::batch(deltas)).await?;
+        stock::adjusted(&body, deltas).ok_or_else(|| unexpected_body(&body))
     }
 }
 
@@ -246,7 +281,7 @@ fn check_status(url: &Url, response: &Response) -> Result<(), ShopError> {
         format!("the shop responds with the status {}{}; {advice}", response.status, quote(&response.body))
     };
     let (kind, message) = match response.status {
-        200 => return Ok(()),
+        200 | 201 => return Ok(()),
         300..=399 => {
             let target = shortened(header("location").split('?').next().unwrap_or_default());
             (Unreachable, format!("the shop redirects to {target}: give 'shop set' its current --url"))

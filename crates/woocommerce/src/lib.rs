@@ -4,6 +4,7 @@
 //! sending, even when a visitor has only opened the checkout.
 
 use chrono::NaiveDate;
+use connector::http::Request;
 use connector::shop::{
     ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot, Topic, Webhook,
 };
@@ -48,6 +49,15 @@ impl ShopConnector for WooCommerce {
         )
     }
 
+    fn topics(&self) -> &'static [&'static str] {
+        &["order.created", "order.updated", "order.deleted", "order.restored"]
+    }
+
+    fn signed_ping(&self, request: Request, secret: &str) -> Request {
+        let body = "webhook_id=0";
+        request.header(webhook::SIGNATURE, webhook::sign(secret, body.as_bytes())).body(body.to_owned())
+    }
+
     fn first_day(&self, settings: &str) -> Result<Option<NaiveDate>, String> {
         Ok(Settings::parse(settings)?.since)
     }
@@ -57,7 +67,11 @@ impl ShopConnector for WooCommerce {
             (None, _) if webhook::is_ping(webhook.body) => Authentication::Ping,
             (None, _) => Authentication::Unsigned,
             (Some(signature), Some(secret)) if webhook::is_signed(secret, webhook.body, &signature) => {
-                Authentication::Valid
+                if webhook::is_ping(webhook.body) {
+                    Authentication::Ping
+                } else {
+                    Authentication::Valid
+                }
             }
             (Some(_), _) => Authentication::Invalid,
         }

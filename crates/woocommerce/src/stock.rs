@@ -1,7 +1,6 @@
 //! The paths of products and variations, and the parsing of their stock.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 
 use connector::outcome::shortened;
 use connector::shop::variant_id;
@@ -27,10 +26,10 @@ pub(super) fn collection(parent: Option<i64>) -> String {
 
 /// The path that lists a collection. `selection` is `page=…` or `include=…`.
 ///
-/// The random parameter defeats most caches. Translation plugins add the field `lang`.
+/// Translation plugins add the field `lang`.
 pub(super) fn listing(collection: &str, selection: &str) -> String {
     let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,lang";
-    let nonce = RandomState::new().hash_one(());
+    let nonce = api::nonce();
     format!("{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}")
 }
 

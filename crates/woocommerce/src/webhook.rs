@@ -36,10 +36,19 @@ pub(super) fn is_ping(body: &[u8]) -> bool {
 
 /// Verifies a signature, the Base64 of the body's HMAC-SHA256, in constant time.
 pub(super) fn is_signed(secret: &str, body: &[u8], signature: &str) -> bool {
+    STANDARD.decode(signature).is_ok_and(|signature| mac(secret, body).verify_slice(&signature).is_ok())
+}
+
+/// The signature that a shop gives this body.
+pub(super) fn sign(secret: &str, body: &[u8]) -> String {
+    STANDARD.encode(mac(secret, body).finalize().into_bytes())
+}
+
+fn mac(secret: &str, body: &[u8]) -> Hmac<Sha256> {
     let mut mac =
         Hmac::<Sha256>::new_from_slice(without_markup(secret).as_bytes()).expect("HMAC takes a key of any length");
     mac.update(body);
-    STANDARD.decode(signature).is_ok_and(|signature| mac.verify_slice(&signature).is_ok())
+    mac
 }
 
 /// WordPress stores the secret with HTML entities, and decodes them before it signs.

@@ -330,7 +330,8 @@ impl Poll<'_> {
         result
     }
 
-    /// A shop disables a webhook after a few failures in a row, and only an operator enables it.
+    /// A shop disables a webhook after a few failures in a row, and never enables it again. The
+    /// error stays until a later poll finds it active, because its next failure disables it again.
     async fn check_webhooks(&self) -> Result<(), PollError> {
         let path = format!("{}{}", shop::WEBHOOK_PREFIX, self.shop.path);
         let webhooks = match self.api.webhooks(&path).await {
@@ -342,12 +343,18 @@ impl Poll<'_> {
             // A key that can read orders may not be allowed to list webhooks.
             Err(_) => return Ok(()),
         };
+        let mut advice = "It is enabled again. If this recurs, the shop cannot reach the service.";
+        for webhook in webhooks.iter().filter(|webhook| !webhook.active) {
+            if !webhook.disabled || self.api.activate_webhook(&webhook.id, None).await.is_err() {
+                advice = "Enable it there, or run 'shop connect'.";
+            }
+        }
         let disabled: Vec<String> = webhooks.into_iter().filter(|hook| !hook.active).map(|hook| hook.topic).collect();
         let recorded = self.inbox.write(self.shop, move |db, shop| {
             if disabled.is_empty() {
                 return if shop.webhook_disabled { shop::set_webhook_error(db, shop, None, false) } else { Ok(()) };
             }
-            let message = format!("The shop has disabled the webhook for {}. Enable it there.", disabled.join(", "));
+            let message = format!("The shop has disabled the webhook for {}. {advice}", disabled.join(", "));
             shop::set_webhook_error(db, shop, Some(&message), true)?;
             shop::poll_after(db, shop, WITHOUT_WEBHOOKS)
         });

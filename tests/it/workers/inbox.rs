@@ -6,6 +6,7 @@ mod anonymized;
 mod any_order;
 mod balance;
 mod concurrency;
+mod connect;
 mod docs;
 mod failures;
 mod first_day;

@@ -1,0 +1,183 @@
+//! `order-service shop connect`: `shop set`, the shop's webhooks and `shop notify` in one command.
+
+use actix_web::rt::System;
+use chrono::NaiveDate;
+use clap::Args;
+use connector::http::{Client, Peer, Request};
+use connector::shop::{ShopApi, ShopConnector, ShopError, WebhookStatus, WebhookTarget};
+use order_service::config::Config;
+use order_service::db::Db;
+use order_service::store::connection::{self, Connection};
+use order_service::store::shop::{self, Shop};
+use order_service::workers::inbox::ShopApis;
+use serde_json::json;
+use url::Url;
+
+use super::{Set, ShopName, check_secret, destination, platforms, prepare, save};
+use crate::cli::{self, CliError, printable, report};
+
+#[derive(Args)]
+pub(crate) struct Connect {
+    #[command(flatten)]
+    shop_name: ShopName,
+    /// The shop software.
+    #[arg(long, default_value = "woocommerce", value_parser = platforms().collect::<Vec<_>>())]
+    kind: String,
+    /// The shop's URL, such as <https://shop.example>.
+    #[arg(long)]
+    url: String,
+    /// The variable that holds a REST API key with read and write access, as ck_…:cs_…; its name
+    /// begins with `ORDERS_SECRET_`.
+    #[arg(long, value_name = "NAME")]
+    api_key_env: String,
+    /// The URL at which the shop reaches this service, such as <https://orders.example>.
+    #[arg(long, value_name = "URL", value_parser = base_url)]
+    public_url: String,
+    /// The variable that holds the webhook secret. Default: a secret derived from the API key.
+    #[arg(long, value_name = "NAME")]
+    secret_env: Option<String>,
+    /// Import orders placed since this date (UTC), such as 2026-12-01. Default: today.
+    #[arg(long, value_name = "DAY")]
+    from: Option<NaiveDate>,
+    /// Shop-specific settings as a JSON object; see docs/guides/woocommerce.md.
+    #[arg(long, value_name = "JSON")]
+    settings: Option<String>,
+    /// The first words of a shipment's note to the customer. Default: Shipped.
+    #[arg(long, value_name = "WORDS")]
+    note: Option<String>,
+    /// Do not test the public URL, because this host cannot reach it.
+    #[arg(long)]
+    skip_url_check: bool,
+    /// Only print what would be done.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn base_url(text: &str) -> Result<String, &'static str> {
+    let is_base = |url: &Url| matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none();
+    let url = Url::parse(text).ok().filter(is_base).ok_or("expected a URL such as https://orders.example")?;
+    Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
+pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), CliError> {
+    let known = shop::find(db, &args.shop_name.tenant, &args.shop_name.channel)?;
+    let (shop, connector) = prepare(config, db, &registration(args, known))?;
+    check_secret(config, "--secret-env", shop.secret_variable())?;
+    let secret = shop.webhook_secret(&config.secrets).ok_or("the shop has no webhook secret")?;
+    let path = format!("{}{}", shop::WEBHOOK_PREFIX, shop.path);
+    let url = format!("{}{path}", args.public_url);
+    let target = WebhookTarget { url: &url, secret: secret.trim() };
+
+    let system = System::new();
+    let api = ShopApis::new(config).open(&shop)?;
+    let shown = |error: ShopError| printable(&error.message);
+    let existing = system.block_on(api.webhooks(&path)).map_err(shown)?;
+    if args.dry_run {
+        for topic in connector.topics() {
+            report(format!("webhook {topic}: would be {}", change(&existing, topic, &url).unwrap_or("kept")));
+        }
+        report(format!("shop '{}' would be registered and notified of shipments; nothing was changed", shop.channel));
+        return Ok(());
+    }
+
+    // The service accepts pings only for a saved shop. The test comes before the webhooks, so that
+    // a mistyped URL does not replace one that works.
+    save(db, &shop, args.from)?;
+    report(format!("shop '{}' is registered, and polled for orders", shop.channel));
+    if !args.skip_url_check {
+        system.block_on(check_url(config, connector, &shop, target))?;
+    }
+    for topic in connector.topics() {
+        system.block_on(write_webhook(&*api, &existing, topic, target)).map_err(shown)?;
+        report(format!("webhook {topic}: {}", change(&existing, topic, &url).unwrap_or("kept")));
+    }
+    let written = system.block_on(api.webhooks(&path)).map_err(shown)?;
+    if let Some(topic) = connector.topics().iter().find(|topic| change(&written, topic, &url).is_some()) {
+        return Err(
+            format!("the shop does not list the webhook for {topic} as it was saved; is its API cached?").into()
+        );
+    }
+    enable_notifications(config, db, args)?;
+    report(format!("the shop is connected, and its webhooks go to {url}"));
+    Ok(())
+}
+
+/// The options of `shop set`, with a known shop's values for those that are omitted.
+fn registration(args: &Connect, known: Option<Shop>) -> Set {
+    let (secret_name, settings) = known.map(|known| (known.secret_name, known.settings)).unzip();
+    Set {
+        shop_name: args.shop_name.clone(),
+        kind: args.kind.clone(),
+        secret_env: args.secret_env.clone().or(secret_name).unwrap_or_default(),
+        url: Some(args.url.clone()),
+        api_key_env: Some(args.api_key_env.clone()),
+        from: args.from,
+        dry_run: args.dry_run,
+        settings: args.settings.clone().or(settings).unwrap_or_else(|| "{}".to_owned()),
+    }
+}
+
+/// What the webhook of a topic needs, as a word of the report.
+fn change(webhooks: &[WebhookStatus], topic: &str, url: &str) -> Option<&'static str> {
+    let mut of_topic = webhooks.iter().filter(|webhook| webhook.topic == topic).peekable();
+    if of_topic.peek().is_none() {
+        return Some("created");
+    }
+    of_topic.any(|webhook| !webhook.active || webhook.url != url).then_some("repaired")
+}
+
+/// Also writes a webhook that looks right, because a shop's API does not show its secret.
+async fn write_webhook(
+    api: &dyn ShopApi,
+    existing: &[WebhookStatus],
+    topic: &str,
+    target: WebhookTarget<'_>,
+) -> Result<(), ShopError> {
+    let of_topic: Vec<&WebhookStatus> = existing.iter().filter(|webhook| webhook.topic == topic).collect();
+    if of_topic.is_empty() {
+        return api.create_webhook(topic, target).await;
+    }
+    for webhook in of_topic {
+        api.activate_webhook(&webhook.id, Some(target)).await?;
+    }
+    Ok(())
+}
+
+/// Checks that the public URL leads to a running service that has the secret.
+async fn check_url(
+    config: &Config,
+    connector: &dyn ShopConnector,
+    shop: &Shop,
+    target: WebhookTarget<'_>,
+) -> Result<(), CliError> {
+    // On the service's own host, its public name may have a private address.
+    let client = Client::new(config.erp_timeout, true).with_peer(Peer::Service);
+    let ping = connector.signed_ping(Request::new("POST", client.check(target.url)?), target.secret);
+    let problem = match client.send(ping).await.map(|response| (response.status, response.body.is_empty())) {
+        Ok((200, true)) => return Ok(()),
+        Ok((status @ (401 | 503), _)) => {
+            format!("it responds with {status}. Restart the service, so that it reads {}", shop.secret_variable())
+        }
+        Ok((status, _)) => format!("the response ({status}) is not this service's. Check the URL and the proxy"),
+        Err(failure) => format!("{failure}. Start the service, or add --skip-url-check if only the shop can reach it"),
+    };
+    Err(printable(&format!("no webhook was changed, because --public-url failed its test: {problem}")).into())
+}
+
+fn enable_notifications(config: &Config, db: &mut Db, args: &Connect) -> Result<(), CliError> {
+    let tenant = &args.shop_name.tenant;
+    let destination = destination(&args.shop_name)?;
+    let known = connection::find(db, tenant, destination)?.filter(|known| known.kind == args.kind);
+    let options = match (&args.note, known) {
+        (Some(note), _) => json!({ "note": note }).to_string(),
+        (None, Some(known)) => known.options,
+        (None, None) => "{}".to_owned(),
+    };
+    let wanted = Connection {
+        url: Some(args.url.clone()),
+        secret_name: Some(args.api_key_env.clone()),
+        options,
+        ..Connection::new(tenant, destination, &args.kind)
+    };
+    cli::connection::set(config, db, &wanted)
+}

@@ -1,0 +1,104 @@
+//! `shop connect`, and the repair of webhooks by the poll.
+
+use std::process::Output;
+
+use serde_json::{Value, json};
+
+use super::poll::KEY;
+use support::erp::{Request, http_response};
+use support::process;
+use support::relay::FAST;
+use support::scripted::{Action, Behaviour, Scripted};
+use support::woocommerce::{CHANNEL, SECRET, Woo, inbox};
+use support::world::{TENANT, World, on_either_database};
+
+const CREATE: &str = "POST /wp-json/wc/v3/webhooks";
+
+/// A shop without orders. The id of a webhook is its index.
+#[derive(Default)]
+struct Webhooks(Vec<Value>);
+
+impl Behaviour for Webhooks {
+    fn name(request: &Request) -> String {
+        format!("{} {}", request.method, request.path)
+    }
+
+    fn execute(&mut self, request: &Request) -> String {
+        let Some(rest) = request.path.strip_prefix("/wp-json/wc/v3/webhooks") else { return Self::not_found() };
+        if request.method == "GET" {
+            return http_response(200, "", &json!(self.0).to_string());
+        }
+        let id = rest.strip_prefix('/').map_or(self.0.len(), |id| id.parse().expect("an id"));
+        if rest.is_empty() {
+            self.0.push(json!({ "id": id }));
+        }
+        let fields: serde_json::Map<String, Value> = serde_json::from_str(&request.body).expect("an object");
+        self.0[id].as_object_mut().expect("an object").extend(fields);
+        http_response(if rest.is_empty() { 201 } else { 200 }, "", &self.0[id].to_string())
+    }
+
+    fn rejection(_: &str) -> String {
+        http_response(401, "", "{}")
+    }
+
+    fn not_found() -> String {
+        http_response(200, "", "[]")
+    }
+}
+
+fn connect(world: &World, shop: &Scripted<Webhooks>, options: &[&str]) -> Output {
+    let command = format!(
+        "shop connect --tenant {TENANT} --channel {CHANNEL} --url http://{} --api-key-env {} --public-url {}/",
+        shop.address(),
+        KEY.0,
+        world.anonymous().base()
+    );
+    let arguments: Vec<&str> = command.split(' ').chain(options.iter().copied()).collect();
+    process::run(world.database().url(), &arguments, &[KEY, SECRET, FAST[0]])
+}
+
+on_either_database! {
+    async fn connect_creates_and_repairs_only_our_webhooks(world: World) {
+        world.shop();
+        world.restart(&[KEY]).await;
+        let shop = Scripted::<Webhooks>::start();
+        let foreign = json!({"id": 0, "topic": "order.created", "status": "disabled", "delivery_url": "https://a.example/v1/shops/1"});
+        shop.with(|shop| shop.0.push(foreign.clone()));
+        let webhooks = || shop.with(|shop| shop.0.clone());
+        let succeeds = |options: &[&str]| connect(&world, &shop, options).status.success();
+
+        assert!(succeeds(&["--dry-run"]));
+        assert_eq!((webhooks().len(), world.count("shops")), (1, 0));
+        shop.script(CREATE, &[Action::ExecuteThenCut]);
+        assert!(!succeeds(&[]));
+        assert!(succeeds(&["--settings", r#"{"holdUntilPaid":["bacs"]}"#, "--note", "Versandt"]));
+        let created = webhooks();
+        assert_eq!((created.len(), &created[0]), (5, &foreign));
+        assert!(!json!(created).to_string().contains("cs_2"));
+
+        shop.with(|shop| {
+            shop.0[1]["status"] = json!("disabled");
+            shop.0[2]["status"] = json!("paused");
+            shop.0[3]["secret"] = json!("mistyped");
+            shop.0[4]["delivery_url"] = json!(created[4]["delivery_url"].as_str().map(|url| url.replace("127.0.0.1", "old")));
+        });
+        inbox(&world, &[KEY]).poll_once().await.expect("the database works");
+        assert_eq!([0, 1, 2].map(|id| webhooks()[id]["status"].clone()), ["disabled", "active", "paused"]);
+        assert!(succeeds(&[]));
+        assert_eq!(webhooks(), created);
+        assert_eq!(world.count("shops WHERE settings LIKE '%bacs%'"), 1);
+        assert_eq!(world.count("connections WHERE kind = 'woocommerce' AND options LIKE '%Versandt%'"), 1);
+        assert_eq!(world.count("inbox_events"), 0);
+    }
+
+    async fn connect_keeps_the_secret_of_a_shop_and_checks_that_the_service_has_it(world: World) {
+        Woo::connect(&world);
+        world.restart(&[(SECRET.0, "an older secret")]).await;
+        let shop = Scripted::<Webhooks>::start();
+        let output = connect(&world, &shop, &[]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("Restart the service"), "{output:?}");
+        assert_eq!((output.status.success(), shop.requests(CREATE)), (false, 0));
+        assert!(connect(&world, &shop, &["--skip-url-check"]).status.success());
+        assert_eq!(shop.with(|shop| shop.0[0]["secret"].clone()), SECRET.1);
+    }
+}
