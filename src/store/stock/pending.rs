@@ -4,17 +4,18 @@
 
 use std::collections::BTreeMap;
 
+use connector::erp::Content;
 use diesel::prelude::*;
 use diesel::sql_query;
 use diesel::sql_types::{Nullable, Text, Timestamp};
-use model::order::OrderLine;
+use model::order::{LineKind, OrderLine, diff};
 
 use super::Quantity;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::money::exact;
-use crate::on_db;
 use crate::store::order;
+use crate::{json, on_db};
 
 /// The pending lines of the tenant `$1`, except those of the order `$2`. `$3` is the time of the
 /// oldest figure in question.
@@ -31,7 +32,7 @@ const LINES: &str = "\
         UNION SELECT m.tenant_id, m.order_id FROM operations AS p CROSS JOIN outbox AS m \
         WHERE p.tenant_id = $1 AND p.status = 'unresolved' AND m.tenant_id = p.tenant_id \
         AND m.operation_id = p.operation_id \
-        AND m.kind IN ('order.created', 'order.replaced', 'order.reopened', 'order.amended') \
+        AND m.kind IN ('order.created', 'order.replaced', 'order.reopened') \
         UNION SELECT tenant_id, order_id FROM orders \
         WHERE tenant_id = $1 AND status = 'rejected' AND given_up_at IS NULL \
     ) AS unsent CROSS JOIN orders AS o CROSS JOIN order_lines AS l \
@@ -53,6 +54,18 @@ const LINES: &str = "\
             AND r.command = 'orders.reopen' AND r.completed_at >= s.read_at AND r.completed_at >= $3) \
         OR EXISTS (SELECT 1 FROM interventions AS i WHERE i.tenant_id = $1 \
             AND i.target_operation_id = o.operation_id AND i.created_at >= s.read_at AND i.created_at >= $3))";
+
+/// The amendments that need an operator. The ERP has their orders, so only what they add is pending.
+const PARKED_AMENDMENTS: &str = "\
+    SELECT m.payload FROM operations AS p CROSS JOIN outbox AS m \
+    WHERE p.tenant_id = $1 AND p.status = 'unresolved' AND m.tenant_id = p.tenant_id \
+    AND m.operation_id = p.operation_id AND m.kind = 'order.amended' AND m.order_id <> $2";
+
+#[derive(QueryableByName)]
+struct Amendment {
+    #[diesel(sql_type = Text)]
+    payload: String,
+}
 
 #[derive(QueryableByName)]
 struct Line {
@@ -77,9 +90,35 @@ fn load(
         .load(conn))?)
 }
 
+fn added_by_parked_amendments(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    except: Option<&OrderId>,
+) -> Result<Vec<OrderLine>, DbError> {
+    let amendments: Vec<Amendment> = on_db!(db, conn => sql_query(PARKED_AMENDMENTS)
+        .bind::<Text, _>(tenant_id)
+        .bind::<Text, _>(except.map_or("", OrderId::as_str))
+        .load(conn))?;
+    let mut added = Vec::new();
+    for Amendment { payload } in amendments {
+        let content = json::parse(payload.as_bytes()).ok().map(|payload| Content::read(&payload));
+        let Some((old, new)) = content.and_then(|content| content.previous.zip(content.order)) else { continue };
+        let changes = diff::between(&old, &new);
+        for line in new.items.into_iter().filter(|line| line.kind == LineKind::Product) {
+            let qty = changes.iter().map(|change| change.added_to(&line)).sum();
+            added.push(OrderLine { qty, ..line });
+        }
+    }
+    Ok(added)
+}
+
 /// The lines that are pending for figures that were read at `since` or later.
 pub(super) fn lines(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Vec<OrderLine>, DbError> {
-    load(db, tenant_id, since, None)?.iter().map(|line| order::read(&line.document)).collect()
+    let mut lines = added_by_parked_amendments(db, tenant_id, None)?;
+    for line in load(db, tenant_id, since, None)? {
+        lines.push(order::read(&line.document)?);
+    }
+    Ok(lines)
 }
 
 /// The pending quantities by SKU, without those of the order `except`. They are complete for the
@@ -91,12 +130,19 @@ pub(super) fn sums(
     except: Option<&OrderId>,
 ) -> Result<BTreeMap<String, Quantity>, DbError> {
     let mut sums = BTreeMap::new();
+    let mut add = |sku: Option<String>, qty: Quantity| {
+        if let Some(sku) = sku {
+            let sum = sums.entry(sku).or_insert(Quantity::ZERO);
+            *sum = sum.plus(qty);
+        }
+    };
     for Line { sku, qty, .. } in load(db, tenant_id, since, except)? {
-        let Some(sku) = sku else { continue };
         let qty =
             exact(&qty).ok_or_else(|| DbError::Bug("the quantity of a stored line is not a number".to_owned()))?;
-        let sum = sums.entry(sku).or_insert(Quantity::ZERO);
-        *sum = sum.plus(qty.into());
+        add(sku, qty.into());
+    }
+    for line in added_by_parked_amendments(db, tenant_id, except)? {
+        add(line.sku, line.qty.into());
     }
     Ok(sums)
 }

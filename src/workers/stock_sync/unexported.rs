@@ -2,7 +2,7 @@
 
 use connector::shop::ShopConnector;
 use connector::stock::Ordered;
-use model::order::Order;
+use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
 use crate::db::{Db, DbError};
@@ -34,11 +34,15 @@ pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> R
     for order_id in &with_issues {
         let key = shop.order_key(order_id);
         let row = snapshots::find(db, &key)?.filter(|row| !row.holds_stock);
-        let Some(payload) = row.and_then(|row| row.snapshot) else { continue };
         let ours = active_order(db, &key)?;
+        let lines = match row.and_then(|row| row.snapshot) {
+            Some(payload) => ordered(&payload),
+            // The snapshot can expire while a change that the ERP has rejected is still open.
+            None => ours.iter().flat_map(|ours| ours.items.clone()).map(to_ordered).collect(),
+        };
         let stored = issues::of_order(db, &key)?.into_iter();
         let open: Vec<Issue> = stored.filter(|(_, state)| *state == State::Open).map(|(issue, _)| issue).collect();
-        for line in ordered(&payload) {
+        for line in lines {
             let exported = ours.as_ref().map_or(Decimal::ZERO, |ours| exported(&line, ours, &open));
             in_doubt.push(Ordered { qty: (line.qty - exported).max(Decimal::ZERO), ..line });
         }
@@ -48,6 +52,10 @@ pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> R
         in_doubt,
         is_complete: [holding, queued, with_issues].iter().all(|orders| orders.len() < usize::from(MAX_ORDERS)),
     })
+}
+
+fn to_ordered(OrderLine { line_id, sku, variant_id, qty, .. }: OrderLine) -> Ordered {
+    Ordered { line_id, sku, variant_id, qty }
 }
 
 fn active_order(db: &mut Db, key: &OrderKey) -> Result<Option<Order>, DbError> {

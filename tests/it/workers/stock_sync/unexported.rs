@@ -23,6 +23,23 @@ support::on_both_databases! {
 }
 
 on_either_database! {
+    async fn an_amendment_that_fails_holds_back_only_what_it_adds(world: World) {
+        let fixture = Fixture::new(&world, 10, 10);
+        fixture.store.with(Store::sell);
+        fixture.round().await;
+        fixture.relay.drain(&world).await;
+        fixture.store.with(|store| {
+            store.orders[0]["line_items"][0]["quantity"] = json!(3);
+            store.orders[0]["date_modified_gmt"] = json!("2026-12-18T11:00:00");
+        });
+        fixture.round().await;
+        world.database().execute(
+            "UPDATE outbox SET state = 'parked' WHERE kind = 'order.amended'; \
+             UPDATE operations SET status = 'unresolved' WHERE command = 'orders.amend'",
+        );
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 7));
+    }
+
     async fn an_issue_holds_back_only_what_the_erp_lacks(world: World) {
         let fixture = Fixture::new(&world, 10, 10);
         fixture.store.with(Store::sell);
