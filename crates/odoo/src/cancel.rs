@@ -15,8 +15,8 @@ pub(super) const PROGRESS_FIELDS: &[&str] =
 const SHIPPED: &str = "on its way to the customer";
 
 impl Session<'_> {
-    /// Looks up a cancellation whose outcome is unknown, and makes the check that should have
-    /// followed it.
+    /// Looks up a cancellation whose outcome is unknown. One that came too late is sent again, and
+    /// then rejected.
     pub(super) async fn find_cancel(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         // Its credit notes may be left to do. Sending it again skips the steps that are done.
         if has_credits(delivery) {
@@ -26,7 +26,7 @@ impl Session<'_> {
         let Some(sale) = self.find(reference, PROGRESS_FIELDS).await?.filter(|sale| state(sale) == "cancel") else {
             return Ok(None);
         };
-        cancelled_before(&sale).map(Some)
+        Ok(cancelled_before(&sale).ok())
     }
 
     pub(super) async fn cancel(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
@@ -109,7 +109,8 @@ fn cancelled_before(sale: &Json) -> Result<Receipt, Failure> {
     if is_shipped(sale) { Err(cancelled_too_late(sale, SHIPPED)) } else { Ok(Receipt::CANCELLED_BEFORE) }
 }
 
+/// As a rejection this lets the poll go on, which cancels the order once the goods are back.
 fn cancelled_too_late(sale: &Json, why: &str) -> Failure {
     let name = sale::name(sale).unwrap_or_default();
-    Failure::Conflict(format!("the sale {name} was cancelled, but it is {why} in the ERP"))
+    Failure::Rejected(format!("the sale {name} was cancelled, but it is {why} in the ERP"))
 }

@@ -110,6 +110,14 @@ on_postgres! {
         shop.expect_issue("net_sale_differs", "reverse the invoice with a credit note of 17.80 EUR");
         shop.tenant.reverse_document();
         assert_eq!(shop.close_books().await, "17.80 -17.80");
+
+        // Both sides cancel while the parcel is on its way.
+        shop.buy(&[(MUG, 1)]).await;
+        shop.ship(1).await;
+        shop.tenant.press("sale.order", "action_cancel");
+        shop.set_status("cancelled").await;
+        shop.take_back().await;
+        shop.expect("cancel 17.80", &["paid_not_refunded"]);
     }
 
     async fn a_return_is_credited_once_if_delivered_quantities_are_invoiced(world: World) {

@@ -31,8 +31,8 @@ async fn lagging_odoo_replica_is_retried() {
     assert_eq!(gateway.send(&cancel).await.map_err(|failure| name_of(&failure)), Err("unknown"));
     erp.with(|erp| erp.replica = None);
     let said = "the sale S00001 was cancelled, but it is on its way to the customer in the ERP";
-    assert_eq!(gateway.find(&cancel).await, Err(Failure::Conflict(said.to_owned())));
-    assert_eq!(gateway.send(&cancel).await, Err(Failure::Conflict(said.to_owned())));
+    assert_eq!(gateway.find(&cancel).await, Ok(None));
+    assert_eq!(gateway.send(&cancel).await, Err(Failure::Rejected(said.to_owned())));
 }
 
 #[actix_web::test]
