@@ -133,6 +133,30 @@ on_either_database! {
         assert_eq!(requests[1], requests[2]);
     }
 
+    async fn goods_are_open_once_they_are_planned(world: World) {
+        use model::ledger::Dispatch::{Held, Idle, Open};
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        let step = |id: u32, from: &str, qty: u32| json!({"id": id, "state": "confirmed", "product_uom_qty": qty,
+            "location_usage": from, "location_final_id": {"usage": "customer"}, "move_dest_ids": [id + 1]});
+        for (case, target, state, moves, open, dispatch) in [
+            ("our quotation", "confirmed", "draft", json!([]), None, Held),
+            ("their quotation", "draft", "draft", json!([]), None, Idle),
+            ("two steps", "confirmed", "sale", json!([step(1, "internal", 2), step(2, "internal", 2)]), Some(2), Open),
+            ("no purchase", "confirmed", "sale", json!([]), None, Idle),
+            ("one of two purchases", "confirmed", "sale", json!([step(1, "supplier", 1)]), None, Open),
+            ("drop shipment", "confirmed", "sale", json!([step(1, "supplier", 2)]), Some(2), Open),
+        ] {
+            let mut sale = sale(1, state, &[]);
+            sale["order_line"][1]["move_ids"] = moves;
+            odoo.with(|odoo| odoo.changed = vec![sale]);
+            let options = json!({"database": "shop", "target": target}).to_string();
+            let connection = Connection { options, ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) };
+            let sales = crate::connectors::sales::gateway(&connection).sales(&["web/1".to_owned()]).await.expect("it is read");
+            assert_eq!((sales[0].lines[1].open, sales[0].dispatch), (open.map(rust_decimal::Decimal::from), dispatch), "{case}");
+        }
+    }
+
     async fn revoked_key_stops_polls_until_erp_set(world: World) {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);
