@@ -16,7 +16,7 @@ const FIGURES: &str = "gap:";
 
 /// Issues that say why the figures are not right yet. One cause is one issue, so a difference is
 /// raised only if it outlasts them.
-const CAUSES: &[IssueCode] = &[
+pub(crate) const CAUSES: &[IssueCode] = &[
     IssueCode::OrderChanged,
     IssueCode::ChangeConflict,
     IssueCode::ChangeReverted,

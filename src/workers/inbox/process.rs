@@ -477,17 +477,20 @@ fn load_our_order(
     })
 }
 
-/// Locks the order if the issue of an unrecorded refund begins or ends, which changes what we owe.
+/// Locks the order if an issue begins or ends that stands for a difference, so that it is compared
+/// again. That of an unrecorded refund also changes what we owe.
 fn lock_for_review(
     db: &mut Db,
     tenant_id: &TenantId,
     facts: &Facts,
     raised: &[Issue],
 ) -> Result<Option<OrderRow>, DbError> {
-    let is_refund = |issue: &&Issue| IssueCode::UNRECORDED_REFUNDS.contains(&issue.code);
-    let before = facts.issues.iter().map(|(issue, _)| issue).filter(is_refund);
+    let has_changed = |code: &IssueCode| {
+        let before = facts.issues.iter().filter(|(issue, _)| issue.code == *code).count();
+        code.is_of_inbox() && before != raised.iter().filter(|issue| issue.code == *code).count()
+    };
     match &facts.ours {
-        Some(ours) if before.count() != raised.iter().filter(is_refund).count() => {
+        Some(ours) if crate::order::differences::CAUSES.iter().any(has_changed) => {
             order::lock(db, tenant_id, &ours.order_id)
         }
         _ => Ok(None),

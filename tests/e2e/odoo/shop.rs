@@ -249,7 +249,7 @@ impl<'a> Shop<'a> {
     /// Lets the inbox, the relay and the poll work until none has anything left.
     pub async fn run_workers(&self) {
         let progress = || {
-            let open = self.world.count("issues WHERE state = 'open'");
+            let open = self.world.rows("SELECT issue_id FROM issues WHERE state = 'open' ORDER BY 1");
             (self.world.count("outbox"), self.world.rows("SELECT sum(version) FROM orders"), open)
         };
         for _ in 0..20 {
