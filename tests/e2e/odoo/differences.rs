@@ -50,6 +50,15 @@ on_postgres! {
         shop.change_in_odoo(LINE, "true", json!({"product_uom_qty": 0})).await;
         shop.expect_agreement();
 
+        // The warehouse adds it to the parcel instead.
+        shop.buy(&[(MUG, 1)]).await;
+        let mug = shop.tenant.odoo.id("stock_move WHERE state <> 'cancel'");
+        let parcel = shop.tenant.odoo.id("stock_picking");
+        let added = json!({"product_id": cup, "picking_id": parcel, "sale_line_id": false});
+        shop.tenant.odoo.staff("stock.move/copy", &json!({"ids": [mug], "default": added}));
+        shop.ship(1).await;
+        shop.expect_issue("excess_delivery", "1 of 'CUP'");
+
         // The book is refunded as an amount, and struck in Odoo.
         shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
         shop.refund("24.00", &[]).await;
@@ -77,8 +86,10 @@ on_postgres! {
         shop.expect_agreement();
         assert_eq!(shop.tenant.documents(), "17.80 -17.80");
 
-        // They turn a copy of the invoice into goodwill.
+        // They turn a copy of the invoice into goodwill, while a return is announced.
         shop.deliver(MUG).await;
+        shop.tenant.create("stock.return.picking", &json!({"picking_id": shop.tenant.odoo.id("stock_picking")}));
+        shop.tenant.press("stock.return.picking", "action_create_returns_all");
         shop.tenant.reverse_document();
         shop.tenant.change("account.move.line", "price_unit = 4.9", &json!({"quantity": 0}));
         shop.change_in_odoo("account.move.line", "price_unit = 12.9", json!({"price_unit": 3})).await;

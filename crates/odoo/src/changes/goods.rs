@@ -29,9 +29,8 @@ impl<'a> Transfers<'a> {
     pub(super) fn of(sale: &'a Json) -> Transfers<'a> {
         let pickings = records(sale, "picking_ids");
         let parcels: Vec<Parcel> = pickings.iter().filter_map(parcel).collect();
-        let is_return =
-            |picking: &&Json| state(picking) == "done" && text(picking, &["location_id", "usage"]) == Some("customer");
-        let mut returns: Vec<Json> = pickings.iter().filter(is_return).cloned().collect();
+        let has_arrived = |picking: &&Json| state(picking) == "done" && is_return(picking);
+        let mut returns: Vec<Json> = pickings.iter().filter(has_arrived).cloned().collect();
         returns.sort_by_key(|picking| (picking.text("date_done").map(str::to_owned), id(picking, &["id"])));
         let stopped = pickings.iter().filter(|picking| Warning::Stopped.is_on(picking));
         let last_stopped = stopped.filter_map(|picking| id(picking, &["id"])).max();
@@ -56,10 +55,15 @@ impl<'a> Transfers<'a> {
         }
     }
 
-    /// Odoo has no delivery status for a sale whose deliveries are all cancelled, or that has none.
+    /// Whether nothing is left to ship. Odoo's delivery status also waits for announced returns, and
+    /// is empty for a sale whose deliveries are all cancelled, or that has none.
     pub(super) fn is_finished(&self) -> bool {
+        let pickings = records(self.sale, "picking_ids");
+        let awaits_only_returns =
+            pickings.iter().any(is_open) && pickings.iter().filter(|one| is_open(one)).all(is_return);
         let has_no_open_transfer = self.sale.text("delivery_status") == Some("full")
-            || records(self.sale, "picking_ids").iter().all(|picking| state(picking) == "cancel");
+            || awaits_only_returns
+            || pickings.iter().all(|picking| state(picking) == "cancel");
         let waits = is_draft(self.sale) || self.is_stopped;
         has_no_open_transfer && !waits && !records(self.sale, "order_line").iter().any(awaits_purchase)
     }
@@ -97,7 +101,9 @@ impl<'a> Transfers<'a> {
             qty: quantity(line, "product_uom_qty")?,
             unit_sizes: id(line, &["product_uom_id"]).map(|unit| units.sizes(unit)).unwrap_or_default(),
             is_service: is_service(line),
-            is_free: Price::of(line).discounted().is_zero(),
+            // What the warehouse adds to a parcel gets a line without a price, but also without a quantity.
+            is_free: Price::of(line).discounted().is_zero()
+                && figure(line, "qty_delivered") <= figure(line, "product_uom_qty"),
             returned: returned.map(|(_, qty)| qty).sum(),
             moves: done.filter(|(picking, _)| self.parcels.iter().any(|parcel| parcel.id == *picking)).collect(),
             kits_delivered: is_kit.then(|| figure(line, "qty_delivered")),
@@ -105,6 +111,10 @@ impl<'a> Transfers<'a> {
             returning: returning(line),
         })
     }
+}
+
+fn is_return(picking: &Json) -> bool {
+    text(picking, &["location_id", "usage"]) == Some("customer")
 }
 
 fn is_service(line: &Json) -> bool {
