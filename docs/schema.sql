@@ -252,6 +252,8 @@ CREATE TABLE orders (
     returned          TEXT,
     accepted_unpaid   TEXT,
     lowered_lines     TEXT,
+    payment_status    TEXT,
+    debt              BIGINT NOT NULL DEFAULT 0,
     PRIMARY KEY (tenant_id, order_id),
     UNIQUE (tenant_id, channel, external_order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -265,6 +267,10 @@ CREATE INDEX orders_not_confirmed ON orders (tenant_id, created_at, order_id)
     WHERE status <> 'confirmed';
 CREATE INDEX orders_refused ON orders (tenant_id, updated_at, operation_id)
     WHERE status = 'rejected' AND given_up_at IS NULL;
+CREATE INDEX orders_to_reindex ON orders (tenant_id, payment_status)
+    WHERE payment_status IS NULL;
+CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt)
+    WHERE debt <> 0;
 
 CREATE TABLE outbox (
     tenant_id       TEXT COLLATE "C" NOT NULL,

@@ -79,8 +79,8 @@ enum Command {
     Retention(Retention),
     /// Permanently remove personal data from finished orders.
     Erase(cli::erase::Erase),
-    /// Make the orders of version 0.1 searchable by name, SKU, tracking number and payment
-    /// reference. Run it once after the upgrade. Safe while the service runs.
+    /// Add the orders of earlier versions to the search, the payment filter and the money owed.
+    /// Run it once after the upgrade. Safe while the service runs.
     Reindex,
     /// Manage API keys.
     #[command(subcommand)]

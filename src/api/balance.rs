@@ -33,6 +33,9 @@ pub(super) struct BalanceView {
     /// `paid` - (`refunded` - `waived`) - `netSale`, or `null` without a `netSale`.
     #[schema(required)]
     owed: Option<String>,
+    /// `unpaid`, `nothing_to_pay`, `partly_paid`, `paid`, `payment_due` (paid in full, then raised),
+    /// `refund_due`, `partly_refunded` or `refunded`. Later versions may add values.
+    payment_status: &'static str,
     /// Whether open goods may leave now.
     may_ship: bool,
     /// Why they may not, or `null`: `cancelled` (also if that was only attempted, or the order was
@@ -88,6 +91,7 @@ impl BalanceView {
             waived: decimal(balance.waived),
             net_sale: balance.net_sale().map(decimal),
             owed: balance.owed().map(decimal),
+            payment_status: ledger.payment_status().as_str(),
             may_ship: stop.is_none(),
             stop_reason: stop.map(Stop::as_str),
             items: ledger.goods().map(item).collect(),
@@ -110,6 +114,7 @@ pub(super) fn example() -> Value {
         "waived": "0",
         "netSale": "39.9",
         "owed": "-39.9",
+        "paymentStatus": "unpaid",
         "mayShip": true,
         "stopReason": null,
         "items": [{

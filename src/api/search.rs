@@ -10,7 +10,8 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::claim;
 use crate::idempotency::operation::retained;
-use crate::store::order::{self, Status, names};
+use crate::order::ledger;
+use crate::store::order::{self, Status, debts, names};
 use crate::store::{payment, shipment};
 use crate::{after_cursor, on_db, up_to_cursor};
 
@@ -216,7 +217,7 @@ fn of_operations(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) 
 /// Orders per transaction of [`reindex`]. They are locked meanwhile.
 const REINDEX_BATCH: i64 = 100;
 
-/// Adds the search terms that a tenant's orders lack, because an earlier version stored them.
+/// Adds the search terms and debts that a tenant's orders lack, because an earlier version stored them.
 /// Returns the number of orders. It is idempotent, and safe while the service runs.
 pub fn reindex(db: &mut Db, tenant_id: &TenantId) -> Result<usize, DbError> {
     let mut after = OrderId::default();
@@ -242,7 +243,9 @@ fn reindex_batch(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> R
     let rows = order::lock_all(db, tenant_id, order_ids)?;
     let mut terms = Vec::new();
     for row in &rows {
-        let content = names::of(&order::whole(db, tenant_id, row)?);
+        let ledger = ledger::load(db, tenant_id, row)?;
+        debts::backfill(db, tenant_id, &row.order_id, &ledger)?;
+        let content = names::of(&ledger.order);
         let payments = payment::of_order(db, tenant_id, &row.order_id)?.into_iter().filter_map(|paid| paid.reference);
         let values = content.into_iter().chain(payments).chain(row.erp_reference.clone());
         terms.extend(values.map(|value| (&row.order_id, value)));

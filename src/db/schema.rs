@@ -108,6 +108,8 @@ diesel::table! {
         returned -> Nullable<Text>,
         accepted_unpaid -> Nullable<Text>,
         lowered_lines -> Nullable<Text>,
+        payment_status -> Nullable<Text>,
+        debt -> BigInt,
     }
 }
 

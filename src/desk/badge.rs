@@ -3,8 +3,7 @@
 use std::fmt;
 
 use askama::filters::HtmlSafe;
-use model::ledger::{Ledger, OrderState, Stop};
-use rust_decimal::Decimal;
+use model::ledger::{Ledger, OrderState, PaymentStatus, Stop};
 
 use crate::issues::health::State;
 use crate::store::order::{Fulfilment, Status};
@@ -67,27 +66,21 @@ impl Badges {
             state if state.is_in_erp() && is_waiting => Badge(Tone::Warning, "On hold"),
             state => of_status(state.into()),
         };
-        Badges { status, payment: of_payment(ledger), shipping: of_fulfilment(ledger.fulfilment) }
+        Badges { status, payment: of_payment(ledger.payment_status()), shipping: of_fulfilment(ledger.fulfilment) }
     }
 }
 
-fn of_payment(ledger: &Ledger) -> Badge {
-    let balance = ledger.balance();
-    let has_payment = !balance.paid.is_zero();
-    if ledger.refund_due().is_some() {
-        Badge(Tone::Warning, "Refund due")
-    } else if ledger.payment_due().is_some() {
-        Badge(Tone::Warning, "Payment due")
-    } else if balance.is_refunded_in_full() || (has_payment && balance.net_paid().is_zero()) {
-        Badge(Tone::Neutral, "Refunded")
-    } else if !has_payment {
-        Badge(Tone::Neutral, if balance.total == Some(Decimal::ZERO) { "Nothing to pay" } else { "Unpaid" })
-    } else if !balance.is_paid() && !ledger.was_paid_in_full {
-        Badge(Tone::Warning, "Partly paid")
-    } else if balance.credited().is_zero() {
-        Badge(Tone::Good, "Paid")
-    } else {
-        Badge(Tone::Neutral, "Partly refunded")
+/// How far an order is paid.
+pub fn of_payment(status: PaymentStatus) -> Badge {
+    match status {
+        PaymentStatus::Unpaid => Badge(Tone::Neutral, "Unpaid"),
+        PaymentStatus::NothingToPay => Badge(Tone::Neutral, "Nothing to pay"),
+        PaymentStatus::PartlyPaid => Badge(Tone::Warning, "Partly paid"),
+        PaymentStatus::Paid => Badge(Tone::Good, "Paid"),
+        PaymentStatus::PaymentDue => Badge(Tone::Warning, "Payment due"),
+        PaymentStatus::RefundDue => Badge(Tone::Warning, "Refund due"),
+        PaymentStatus::PartlyRefunded => Badge(Tone::Neutral, "Partly refunded"),
+        PaymentStatus::Refunded => Badge(Tone::Neutral, "Refunded"),
     }
 }
 
@@ -146,7 +139,7 @@ mod tests {
             let mut ledger = Ledger { paid: paid.into(), ..Ledger::new(order) };
             let refund = json!({"orderId": "o", "currency": "EUR", "amount": refunded.to_string()});
             ledger.adopt_refunds(vec![(None, read(&refund))]);
-            assert_eq!(super::of_payment(&ledger).1, text, "{total:?}, {paid}, {refunded}");
+            assert_eq!(super::of_payment(ledger.payment_status()).1, text, "{total:?}, {paid}, {refunded}");
         }
     }
 }

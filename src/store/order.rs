@@ -14,11 +14,12 @@ use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
 
 pub mod channels;
+pub mod debts;
 pub mod excerpt;
 pub mod names;
 mod state;
 
-pub use model::ledger::{CancelledBy, Fulfilment};
+pub use model::ledger::{CancelledBy, Fulfilment, PaymentStatus};
 pub use state::{Status, StoredFulfilment, save_exported, save_state};
 
 /// The first version of every order.
@@ -61,6 +62,7 @@ struct NewRow {
     status: Status,
     reference: String,
     paid_amount: &'static str,
+    payment_status: &'static str,
     held: bool,
     document: String,
     version: i64,
@@ -101,6 +103,7 @@ pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
         status: Status::Accepted,
         reference: reference(new.order_id, order),
         paid_amount: "0",
+        payment_status: PaymentStatus::initial(order).as_str(),
         held: order.waits_for_payment(),
         document: head(content),
         version: FIRST_VERSION,

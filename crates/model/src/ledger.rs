@@ -18,6 +18,7 @@ mod balance;
 mod books;
 mod comparison;
 mod goods;
+mod payment_status;
 mod split;
 mod state;
 #[cfg(test)]
@@ -29,6 +30,7 @@ pub use comparison::{
     ComparedLine, ComparedPayment, Comparison, Difference, DifferenceKind, Dispatch, ErpGoods, ErpSale,
 };
 pub use goods::{Fulfilment, Goods, Returns};
+pub use payment_status::PaymentStatus;
 pub use split::{RefundEntry, Split};
 pub use state::{CancelledBy, OrderState, StateEvent};
 

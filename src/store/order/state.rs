@@ -5,7 +5,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text};
 use model::ledger::{CancelledBy, Fulfilment, Ledger, OrderState, StateEvent};
 
-use super::{OrderRow, names};
+use super::{OrderRow, debts, names};
 use crate::body::Body;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Timestamp};
@@ -99,6 +99,7 @@ pub fn save_state(
         orders::returned.eq(ledger.returns.as_ref().map(|returns| returns.to_json().to_string())),
         orders::lowered_lines.eq(lowered_lines),
         orders::accepted_unpaid.eq(ledger.accepted_unpaid.map(|amount| amount.to_string())),
+        debts::Columns::of(ledger),
         orders::version.eq(row.version + 1),
         orders::updated_at.eq(now),
     );
