@@ -3,6 +3,7 @@
 
 mod annotations;
 mod balance;
+mod checks;
 mod connections;
 mod docs;
 mod health;

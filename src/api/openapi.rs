@@ -12,8 +12,8 @@ use super::annotations::headers::{self, ResponseHeader};
 use super::annotations::schemas::Schemas;
 use super::policy::{self, Policy};
 use super::{
-    connections, health, history, issues, messages, operations, orders, payments, refunds, reservations, shipments,
-    shops, stock,
+    checks, connections, health, history, issues, messages, operations, orders, payments, refunds, reservations,
+    shipments, shops, stock,
 };
 use crate::commands::{SPECS, Spec};
 use crate::config::Config;
@@ -34,6 +34,7 @@ mod webhooks;
         orders::get_order,
         orders::cancel_order,
         history::get_order_history,
+        checks::get_order_check,
         operations::list_operations,
         operations::get_operation,
         operations::retry_operation,

@@ -42,7 +42,8 @@ use crate::json::Json;
 use crate::on_db;
 use crate::order::ledger;
 use crate::problem::{Code, Links};
-use crate::store::order::{self, Fulfilment, Status, order_path};
+use crate::store::order::{self, Fulfilment, PaymentStatus, Status, order_path};
+use crate::store::order_check::Verdict;
 use crate::store::shipment::{self, ShipmentRow};
 
 /// Create an order
@@ -246,6 +247,9 @@ pub async fn list_orders(reader: Reader) -> Result<HttpResponse, ApiError> {
         let filter = Filter {
             ids,
             status: query.text("status").and_then(Status::from_text),
+            payment: query.text("paymentStatus").and_then(PaymentStatus::from_text),
+            fulfilment: query.text("fulfilment").and_then(Fulfilment::from_text),
+            verdict: query.text("verdict").and_then(Verdict::from_text),
             channel: text("channel"),
             external_order_id: text("externalOrderId"),
             customer_id: text("customerId"),
@@ -288,12 +292,23 @@ query_parameters! {
             name: "q",
             doc: "Matches a whole value, ignoring case: the order id, the shop's order id or number, the ERP's order \
                 number, the `customerId`, the customer's email address, full name, surname or company, a SKU, a \
-                tracking number, a payment reference, an operation id, or (in its own case) an idempotency key. \
-                Considers the newest 1,000 matches. Other clients' operations and keys match only with the scope \
-                `operations:read`.",
+                tracking number, a payment reference, the number of an invoice or a credit note, an operation id, or \
+                (in its own case) an idempotency key. Considers the newest 1,000 matches. Other clients' operations \
+                and keys match only with the scope `operations:read`.",
             values: Values::Text,
         },
         Parameter { name: "status", doc: "Filter by status.", values: Values::OneOf(Status::TEXTS) },
+        Parameter {
+            name: "paymentStatus",
+            doc: "Filter by `balance.paymentStatus`.",
+            values: Values::OneOf(PaymentStatus::TEXTS),
+        },
+        Parameter { name: "fulfilment", doc: "Filter by how much has shipped.", values: Values::OneOf(Fulfilment::TEXTS) },
+        Parameter {
+            name: "verdict",
+            doc: "Filter by the result of the order's check against the ERP.",
+            values: Values::OneOf(Verdict::TEXTS),
+        },
         Parameter { name: "channel", doc: "Filter by channel.", values: Values::Text },
         Parameter {
             name: "externalOrderId",

@@ -8,8 +8,8 @@ use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, Rout
 
 use super::http::error::{ApiError, problem_response};
 use super::{
-    connections, docs, health, history, issues, messages, operations, orders, payments, policy, refunds, reservations,
-    shipments, shops, stock,
+    checks, connections, docs, health, history, issues, messages, operations, orders, payments, policy, refunds,
+    reservations, shipments, shops, stock,
 };
 use crate::problem::{Code, Problem};
 
@@ -21,6 +21,7 @@ fn endpoints() -> Vec<Endpoint> {
         get("/v1/orders/{orderId}", orders::get_order),
         post("/v1/orders/{orderId}/cancel", orders::cancel_order),
         get("/v1/orders/{orderId}/history", history::get_order_history),
+        get("/v1/orders/{orderId}/check", checks::get_order_check),
         get("/v1/operations", operations::list_operations),
         get("/v1/operations/{operationId}", operations::get_operation),
         post("/v1/operations/{operationId}/retry", operations::retry_operation),

@@ -11,7 +11,9 @@ use crate::id::{OrderId, TenantId};
 use crate::idempotency::claim;
 use crate::idempotency::operation::retained;
 use crate::order::ledger;
-use crate::store::order::{self, Status, debts, names};
+use crate::order::verdicts::{self, Checking, Window};
+use crate::store::order::{self, Fulfilment, PaymentStatus, Status, debts, names};
+use crate::store::order_check::Verdict;
 use crate::store::{payment, shipment};
 use crate::{after_cursor, on_db, up_to_cursor};
 
@@ -31,6 +33,12 @@ pub struct Filter {
     pub ids: Option<Vec<OrderId>>,
     /// The order status.
     pub status: Option<Status>,
+    /// How far the order is paid.
+    pub payment: Option<PaymentStatus>,
+    /// How much of it has shipped.
+    pub fulfilment: Option<Fulfilment>,
+    /// How it compares with the ERP.
+    pub verdict: Option<Verdict>,
     /// The sales channel. An empty string selects orders without one.
     pub channel: Option<String>,
     /// The shop's order id.
@@ -81,8 +89,16 @@ pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> R
     let channel = filter.channel.as_deref().unwrap_or_default();
     let of_shop =
         filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, channel, id)).transpose()?;
-    let end =
-        filter.status.map(|status| scan_limit(db, tenant_id, status, filter.after.as_ref())).transpose()?.flatten();
+    let verdict = match filter.verdict {
+        Some(verdict) if verdicts::checking(db, tenant_id)? != Checking::Unsupported => Some(verdict),
+        Some(Verdict::NotChecked) | None => None,
+        Some(_) => return Ok(Page::default()),
+    };
+    let exceptions = exceptional_ids(db, tenant_id, filter)?;
+    let has_ids = filter.ids.is_some() || of_shop.is_some() || exceptions.is_some();
+    let lacks_index =
+        filter.status.is_some() || filter.payment.is_some() || filter.fulfilment.is_some() || verdict.is_some();
+    let end = if lacks_index && !has_ids { scan_limit(db, tenant_id, filter)? } else { None };
     let changed = filter.changed_since.map(|since| changed_ids(db, tenant_id, since)).transpose()?.flatten();
     // A list entry includes its shipments, so they count towards the size.
     let bytes = sql::<BigInt>(
@@ -98,7 +114,7 @@ pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> R
             .into_boxed();
         after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
         up_to_cursor!(rows, &end, (orders::created_at, orders::order_id));
-        for ids in [&filter.ids, &of_shop, &changed].into_iter().flatten() {
+        for ids in [&filter.ids, &of_shop, &changed, &exceptions].into_iter().flatten() {
             rows = rows.filter(orders::order_id.eq_any(ids));
         }
         if let Some(status) = filter.status {
@@ -107,6 +123,19 @@ pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> R
             let column = if status == Status::Confirmed { "orders.status = " } else { "orders.status || '' = " };
             rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str()));
             rows = rows.filter(sql::<Bool>(partial_index_predicate(status)));
+        }
+        if let Some(payment) = filter.payment {
+            rows = rows.filter(orders::payment_status.eq(payment.as_str()));
+        }
+        if let Some(fulfilment) = filter.fulfilment {
+            rows = rows.filter(orders::fulfilment.eq(fulfilment.as_str()));
+        }
+        if let Some(verdict) = verdict {
+            let stored = sql::<Bool>(
+                "coalesce((SELECT verdict FROM order_checks WHERE order_checks.order_id = orders.order_id \
+                 AND order_checks.tenant_id = ",
+            );
+            rows = rows.filter(stored.bind::<Text, _>(tenant_id).sql("), 'not_checked') = ").bind::<Text, _>(verdict));
         }
         if let Some(channel) = &filter.channel {
             rows = rows.filter(orders::channel.eq(channel));
@@ -139,6 +168,20 @@ pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> R
     Ok(Page { ids: found.into_iter().map(|(id, ..)| id).collect(), next: next.or(end) })
 }
 
+/// The ids of the orders with the difference or the due amount that the filter asks for, if there
+/// are fewer than [`SELECTIVE_LIMIT`]. They are found at any age, without a scan.
+fn exceptional_ids(db: &mut Db, tenant_id: &TenantId, filter: &Filter) -> Result<Option<Vec<OrderId>>, DbError> {
+    if let Some(verdict @ (Verdict::Differs | Verdict::Accepted)) = filter.verdict {
+        let window = Window { from: filter.from, to: filter.to, after: filter.after.clone() };
+        let found = verdicts::list(db, tenant_id, verdict, &window, SELECTIVE_LIMIT)?;
+        return Ok(if_selective(found.into_iter().map(|position| position.id.into()).collect()));
+    }
+    if let Some(status @ (PaymentStatus::RefundDue | PaymentStatus::PaymentDue)) = filter.payment {
+        return Ok(if_selective(debts::orders_with(db, tenant_id, status, SELECTIVE_LIMIT)?));
+    }
+    Ok(None)
+}
+
 /// The ids of the orders updated at or after `since`, if there are fewer than [`SELECTIVE_LIMIT`].
 fn changed_ids(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Option<Vec<OrderId>>, DbError> {
     let found = on_db!(db, conn => orders::table
@@ -152,24 +195,25 @@ fn changed_ids(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Resul
     Ok(if_selective(found))
 }
 
-/// The row at which a status filter stops scanning, or `None` if the list ends before it.
-fn scan_limit(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    status: Status,
-    after: Option<&Cursor>,
-) -> Result<Option<Cursor>, DbError> {
+/// The row at which a filter stops scanning, or `None` if the list ends before it.
+fn scan_limit(db: &mut Db, tenant_id: &TenantId, filter: &Filter) -> Result<Option<Cursor>, DbError> {
     let found: Option<(db::Timestamp, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
-            .filter(sql::<Bool>(partial_index_predicate(status)))
             .select((orders::created_at, orders::order_id))
             .into_boxed();
-        after_cursor!(rows, after, (orders::created_at, orders::order_id));
+        if let Some(status) = filter.status {
+            rows = rows.filter(sql::<Bool>(partial_index_predicate(status)));
+        }
+        if let Some(to) = filter.to {
+            rows = rows.filter(orders::created_at.lt(to));
+        }
+        after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
         let newest_first = (orders::created_at.desc(), orders::order_id.desc());
         rows.order(newest_first).offset(MAX_SCANNED_ROWS - 1).limit(1).first(conn).optional()
     })?;
-    Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
+    let end = found.map(|(created_at, id)| Cursor { created_at, id });
+    Ok(end.filter(|end| filter.from.is_none_or(|from| from <= end.created_at)))
 }
 
 /// The predicate of the partial index `orders_not_confirmed`, if that index covers `status`.
@@ -179,8 +223,10 @@ fn partial_index_predicate(status: Status) -> &'static str {
 
 /// The distinct ids of the orders that have `term` as a whole value: an id or number of the order
 /// in any system, the customer's id, email address, full name, surname or company, a SKU, a
-/// tracking number, a payment reference, an operation id or an idempotency key. Case matters only
-/// in a key. At most the newest 1,000 matches of each kind are returned.
+/// tracking number, a payment reference, the number of an invoice or a credit note, an operation id
+/// or an idempotency key. Case matters only in a key.
+///
+/// At most the newest 1,000 matches of each kind are returned.
 pub fn orders(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) -> Result<Vec<OrderId>, DbError> {
     let mut found = names::find(db, tenant_id, term)?;
     found.extend(of_operations(db, tenant_id, term, keys)?);

@@ -10,5 +10,6 @@ pub mod lifecycle;
 pub mod rejected;
 pub(crate) mod transition;
 mod update;
+pub mod verdicts;
 
 pub use update::{Update, review};

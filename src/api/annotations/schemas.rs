@@ -106,15 +106,15 @@ impl Schemas {
 
     /// The schema of a response struct `T` into which the fields of `table` are flattened.
     pub fn flattened<T: PartialSchema>(&mut self, table: &Object, omitted: &[&str]) -> ObjectBuilder {
-        let RefOr::T(Schema::Object(object)) = T::schema() else { unreachable!("a struct has an object schema") };
-        self.add_fields(object.into(), table, omitted)
+        self.add_fields(of_struct::<T>(), table, omitted)
     }
 
     fn input(&mut self, table: &Object) -> Ref {
         self.named(&input_name(table), |schemas| schemas.input_object(table))
     }
 
-    fn output(&mut self, table: &Object) -> Ref {
+    /// A reference to the schema of `table` in a response.
+    pub fn output(&mut self, table: &Object) -> Ref {
         self.named(table.name, |schemas| schemas.add_fields(ObjectBuilder::new(), table, &[]))
     }
 
@@ -161,6 +161,12 @@ impl Schemas {
             _ => scalar(kind, shape).default(default).into(),
         }
     }
+}
+
+/// The derived schema of a struct, to add fields to.
+pub fn of_struct<T: PartialSchema>() -> ObjectBuilder {
+    let RefOr::T(Schema::Object(object)) = T::schema() else { unreachable!("a struct has an object schema") };
+    object.into()
 }
 
 /// The context in which a field's schema is built.

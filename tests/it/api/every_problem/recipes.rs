@@ -98,6 +98,7 @@ const SHIP_MORE: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/2"}"
 /// The reads.
 pub const READS: &[ReadRecipe] = &[
     read("ordersList", &[AN_ORDER], "/v1/orders", ("orders", "document")),
+    read("ordersCheck", &[AN_ORDER], "/v1/orders/{orderId}/check", ("orders", "status")),
     read("ordersHistory", &[AN_ORDER], "/v1/orders/{orderId}/history", ("operations", "status")),
     read("ordersGet", &[AN_ORDER], "/v1/orders/{orderId}", ("orders", "document")),
     read("paymentsGet", &[AN_ORDER, PAID], "/v1/payments/{paymentId}", ("payments", "document")),
@@ -270,6 +271,7 @@ pub const REJECTIONS: &[Rejection] = &[
         post("/v1/operations/{operationId}/resolve", GIVEN_UP),
     ),
     rejection("deliveriesResolve", Code::DeliveryNotStuck, &[AN_ORDER], DEALT_WITH),
+    rejection("ordersCheck", Code::OrderNotFound, &[], get("/v1/orders/nothing/check")),
     rejection("ordersHistory", Code::OrderNotFound, &[], get("/v1/orders/nothing/history")),
     rejection("ordersGet", Code::OrderNotFound, &[], get("/v1/orders/nothing")),
     rejection("paymentsGet", Code::PaymentNotFound, &[], get("/v1/payments/nothing")),

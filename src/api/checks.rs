@@ -1,0 +1,117 @@
+//! The last check of an order against the ERP. It is a resource of its own, because it changes
+//! without the order's `ETag`.
+
+use actix_web::HttpResponse;
+use model::ledger::Comparison;
+use serde::Serialize;
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{ORDER_ID, ORDER_PATH, TIMESTAMP};
+use super::annotations::schemas::{self, SchemaFn, impl_schema, one_of};
+use super::http::error::ApiError;
+use super::http::reader::{Reader, json_response, to_json};
+use crate::body::Body;
+use crate::db::{self, Db, DbError};
+use crate::id::{OrderId, TenantId};
+use crate::json::Json;
+use crate::order::verdicts::{self, Checking};
+use crate::problem::{Code, Links};
+use crate::store::order::{self, order_path};
+use crate::store::order_check::Verdict;
+
+/// Compare an order with the ERP
+///
+/// Returns both sides' figures at the last check: totals, invoices, credit notes, goods and
+/// payments. The request does not contact the ERP.
+///
+/// `comparison` is absent before the first check, and out of date while `verdict` is `not_checked`.
+#[utoipa::path(
+    get,
+    path = "/v1/orders/{orderId}/check",
+    operation_id = "ordersCheck",
+    tag = "orders",
+    params(("orderId" = String, Path, description = "The order id.")),
+    responses((status = 200, description = "The last check.", body = CheckSchema, example = example), GetCheckErrors),
+    security(("apiKey" = ["orders:read"])),
+)]
+pub async fn get_order_check(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("orders:read")?;
+    reader.find(find, Code::OrderNotFound, "There is no order with this id.").await.map(json_response)
+}
+
+error_responses! {
+    GetCheckErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
+}
+
+/// The last check of an order against the ERP.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct CheckView {
+    /// The order id.
+    order_id: String,
+    #[schema(schema_with = VERDICT)]
+    verdict: &'static str,
+    #[schema(schema_with = CHECKING)]
+    checking: &'static str,
+    /// When the ERP had these figures, in UTC.
+    #[schema(required, format = DateTime)]
+    checked_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
+    comparison: Option<Json>,
+    #[schema(schema_with = LINKS)]
+    links: Links,
+}
+
+const VERDICT: SchemaFn =
+    || one_of(Verdict::TEXTS, "The result. `accepted`: an operator has accepted the differences.");
+const CHECKING: SchemaFn = || {
+    let doc = "`interrupted`: the ERP is not being read, so the verdict may be out of date. `unsupported`: this kind \
+        of ERP does not report its books.";
+    one_of(Checking::TEXTS, doc)
+};
+const LINKS: SchemaFn = || schemas::links(&["self", "order"]);
+
+struct CheckSchema;
+impl_schema!(CheckSchema, "OrderCheck", |components| {
+    schemas::of_struct::<CheckView>().property("comparison", components.output(Comparison::SCHEMA))
+});
+
+fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<String>, DbError> {
+    if order::find(db, tenant_id, order_id)?.is_none() {
+        return Ok(None);
+    }
+    let (check, checking) = verdicts::of_order(db, tenant_id, order_id)?;
+    let path = order_path(order_id);
+    Ok(Some(to_json(&CheckView {
+        order_id: order_id.to_string(),
+        verdict: check.verdict.as_str(),
+        checking: checking.as_str(),
+        checked_at: check.checked_at.map(db::rfc3339),
+        comparison: check.comparison.as_ref().map(Body::to_json),
+        links: Links::default().with("self", format!("{path}/check")).with("order", path),
+    })))
+}
+
+fn example() -> Value {
+    let invoice = json!({"kind": "invoice", "number": "INV/2027/00017", "posted": true, "total": "35.91"});
+    json!({
+        "orderId": ORDER_ID,
+        "verdict": "differs",
+        "checking": "running",
+        "checkedAt": TIMESTAMP,
+        "comparison": {
+            "shopNetSale": "39.9",
+            "erpNetSale": "35.91",
+            "books": {"total": "35.91", "toInvoice": "0", "reversed": "0", "documents": [invoice]},
+            "lines": [
+                {"lineId": "1", "name": "Mug", "ordered": "2", "credited": "0", "shipped": "2", "returned": "0", "open": "0"},
+            ],
+            "payments": [{"name": "pi_3Nk", "shop": "39.9", "erp": "39.9", "sameCustomer": true}],
+            "differences": [{"kind": "net_sale", "shop": "39.9", "erp": "35.91"}],
+        },
+        "links": {"self": format!("{ORDER_PATH}/check"), "order": ORDER_PATH},
+    })
+}
