@@ -20,7 +20,7 @@ use super::totals;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{self, dead_letters};
+use crate::issues::{self, IssueCode, ShopIssues, dead_letters};
 use crate::money::Currency;
 use crate::order::history::{self, Event, EventData};
 use crate::order::ledger;
@@ -46,6 +46,8 @@ struct Page {
     stop: Option<&'static str>,
     dead_letters: Vec<DeadLetterView>,
     shop_issues: Vec<ShopIssuesView>,
+    /// Whether a payment or a refund waits for the rejected order.
+    has_waiting_money: bool,
     may_cancel: bool,
     may_correct: bool,
     totals: Vec<totals::Row>,
@@ -138,8 +140,9 @@ fn read(
     let mut found = dead_letters::of_order(db, tenant_id, order_id)?;
     let rest = found.split_off(found.len().min(MAX_ISSUES));
     found.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
-    let dead_letters = dead_letter_view::read(db, tenant_id, found, gateways)?;
-    let from_shop = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+    let mut dead_letters = dead_letter_view::read(db, tenant_id, found, gateways)?;
+    let mut from_shop = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+    let has_waiting_money = entry.is_undecided && take_waiting_money(&mut dead_letters, &mut from_shop);
 
     let may_be_in_erp = dead_letters.iter().any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
     let may_change = layout.may_write && ledger.state.is_active();
@@ -164,9 +167,18 @@ fn read(
         layout,
         entry,
         dead_letters,
+        has_waiting_money,
         row,
         ledger,
     }))
+}
+
+/// Removes the issues that only wait for the order, and returns whether there were any.
+fn take_waiting_money(dead_letters: &mut Vec<DeadLetterView>, from_shop: &mut Option<ShopIssues>) -> bool {
+    let messages = dead_letters.extract_if(.., |issue| issue.waits_for_order()).count();
+    let payment =
+        from_shop.take_if(|open| open.issues.iter().all(|issue| issue.code == IssueCode::PaymentAwaitingOrder));
+    messages > 0 || payment.is_some()
 }
 
 fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[Event]) -> Headline {

@@ -105,12 +105,21 @@ pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 /// The predicate of the partial index `orders_refused`.
 const REJECTED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 
+/// Leaves out the ERP messages that wait for a rejected order, which is their issue. If an operator
+/// closes the order, they need a decision of their own.
+const HAS_OWN_CAUSE: &str = "NOT EXISTS (SELECT 1 FROM orders AS cause JOIN outbox AS held \
+    ON held.tenant_id = cause.tenant_id AND held.order_id = cause.order_id \
+    WHERE cause.tenant_id = operations.tenant_id AND cause.order_id = operations.order_id \
+    AND cause.status = 'rejected' AND cause.given_up_at IS NULL \
+    AND held.operation_id = operations.operation_id AND held.destination IN ('erp', 'erp.refund'))";
+
 /// The `since` of a tenant's oldest entries, up to `most` of each kind. Without a limit, another
 /// tenant's backlog can make PostgreSQL read the whole table.
 pub fn oldest(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Vec<db::Timestamp>, DbError> {
     let unresolved: Vec<db::Timestamp> = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
+        .filter(sql::<Bool>(HAS_OWN_CAUSE))
         .select(operations::updated_at)
         .order(operations::updated_at)
         .limit(most)
@@ -130,6 +139,7 @@ pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> 
     let unresolved: i64 = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
+        .filter(sql::<Bool>(HAS_OWN_CAUSE))
         .filter(operations::command.eq("refunds.create"))
         .count()
         .get_result(conn))?;
@@ -146,7 +156,7 @@ pub fn list(
     read(db, tenant_id, Filter { after, order_id: None, limit })
 }
 
-/// The entries of one order, newest first.
+/// The entries of one order, newest first, including the messages that only wait for it.
 pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<DeadLetter>, DbError> {
     read(db, tenant_id, Filter { after: None, order_id: Some(order_id), limit: i64::MAX })
 }
@@ -192,6 +202,8 @@ fn unresolved(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Resul
             .into_boxed();
         if let Some(order_id) = selection.order_id {
             rows = rows.filter(operations::order_id.eq(order_id));
+        } else {
+            rows = rows.filter(sql::<Bool>(HAS_OWN_CAUSE));
         }
         if let Some(DeadLetterCursor { since, operation_id }) = selection.after {
             rows = rows.filter(operations::updated_at.lt(since).or(

@@ -91,10 +91,24 @@ pub(super) fn is_open() -> SqlLiteral<Bool> {
 
 /// Selects the newest open issue of each order, which represents the order in the list.
 fn is_newest_of_order() -> SqlLiteral<Bool> {
-    sql("NOT EXISTS (SELECT 1 FROM issues AS later WHERE later.tenant_id = issues.tenant_id \
+    sql(&format!(
+        "{} AND NOT EXISTS (SELECT 1 FROM issues AS later WHERE later.tenant_id = issues.tenant_id \
          AND later.channel = issues.channel AND later.external_order_id = issues.external_order_id \
          AND later.state = 'open' AND (later.created_at > issues.created_at \
-         OR (later.created_at = issues.created_at AND later.issue_id > issues.issue_id)))")
+         OR (later.created_at = issues.created_at AND later.issue_id > issues.issue_id)) AND {})",
+        has_own_cause("issues"),
+        has_own_cause("later"),
+    ))
+}
+
+/// The SQL that leaves out a payment which only waits for its order: the rejection is the issue.
+fn has_own_cause(issue: &str) -> String {
+    format!(
+        "NOT EXISTS (SELECT 1 FROM orders AS cause WHERE {issue}.code = '{}' AND cause.tenant_id = {issue}.tenant_id \
+         AND cause.channel = {issue}.channel AND cause.external_order_id = {issue}.external_order_id \
+         AND cause.status IN ('rejected', 'accepted') AND cause.given_up_at IS NULL)",
+        IssueCode::PaymentAwaitingOrder
+    )
 }
 
 pub(super) fn rows_of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<Row>, DbError> {

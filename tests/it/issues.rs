@@ -54,8 +54,11 @@ on_both_databases! {
             "reason": "unresolved", "code": "order_not_exported", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
             "operationId": payment["operationId"], "kind": "payment.received", "lastOutcome": null, "detail": "it was not sent, because the ERP does not have its order", "unknownSince": null,
         });
-        // Both wait since the same moment.
-        assert!(found == [rejection.clone(), held_back.clone()] || found == [held_back, rejection], "{found:#?}");
+        assert_eq!(found, [rejection], "the payment only waits for its order");
+        assert_eq!(issues::tally(&mut connect(world.database()), &"acme".into(), 100).expect("it works").count, 2);
+        let why = json!({"outcome": "abandoned", "reason": "a test order"});
+        shop.post(&format!("/v1/operations/{of_rejected}/resolve"), "a", &why).await.expect(200);
+        assert_eq!(list(&shop).await[1..], [held_back]);
     }
 
     async fn list_is_paged_and_requires_its_scope(world: World) {

@@ -121,25 +121,19 @@ async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selecte
     let token_of = |issue: &DeadLetterView| {
         tokens.iter().find(|token| token.split('@').next() == Some(&issue.dead_letter.operation_id))
     };
-    let dead_letters: Vec<(&DeadLetterView, &str)> =
-        dead_letters.iter().filter_map(|issue| Some((issue, *token_of(issue)?))).collect();
     let mut selected: Vec<Selected> =
-        dead_letters.iter().map(|(issue, token)| of_dead_letter(issue, token, action, &dead_letters)).collect();
+        dead_letters.iter().filter_map(|issue| Some(of_dead_letter(issue, token_of(issue)?, action))).collect();
     let shop_issues = shop_issues.iter().filter(|issue| tokens.contains(&issue.open.issue_id.as_str()));
     selected.extend(shop_issues.map(|issue| of_shop_issues(issue, action)));
     Ok((layout, action, selected))
 }
 
-fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action, all: &[(&DeadLetterView, &str)]) -> Selected {
-    let closes_its_order = |(other, token): &(&DeadLetterView, &str)| {
-        let is_closed = *token == other.token() && !other.safety.may_have_arrived();
-        other.order.order_id == issue.order.order_id && other.dead_letter.kind.is_export() && is_closed
-    };
+fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Selected {
     let obstacle = match action {
         _ if token != issue.token() => Some("It was attempted again after you selected it."),
         Action::Retry if !issue.safety.is_safe() => Some(issue.safety.text()),
         Action::Close if issue.safety.may_have_arrived() => Some("It may have arrived. Decide on the order's page."),
-        Action::Close if issue.is_below && !all.iter().any(closes_its_order) => Some(issue.safety.text()),
+        Action::Close if issue.waits_for_order() => Some(issue.safety.text()),
         Action::Retry | Action::Close => None,
     };
     Selected {

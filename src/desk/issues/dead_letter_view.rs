@@ -10,6 +10,7 @@ use crate::id::{OrderId, TenantId};
 use crate::issues::dead_letters::{DeadLetter, Reason};
 use crate::outbox::Kind;
 use crate::store::connection::{self, Destination};
+use crate::store::order::Status;
 use crate::workers::relay::ToShop;
 
 /// An outbox message that needs attention.
@@ -22,8 +23,6 @@ pub struct DeadLetterView {
     pub safety: RetrySafety,
     /// Equal for the issues that one repair is likely to end.
     pub cause: String,
-    /// Whether it is blocked by an issue of its order, and listed below that one.
-    pub is_below: bool,
 }
 
 /// Builds the views of dead letters. Makes no network call: a gateway declares how it resolves
@@ -53,23 +52,9 @@ pub fn read(
         let order = orders.get(&dead_letter.order_id)?.clone();
         let safety = RetrySafety::of(&dead_letter, order.status, verification(dead_letter.kind, &order.channel));
         let links = sites.links(&order, matches!(dead_letter.kind, Kind::Erp(_)) && safety.may_have_arrived());
-        Some(DeadLetterView { cause: cause(&dead_letter), dead_letter, order, links, safety, is_below: false })
+        Some(DeadLetterView { cause: cause(&dead_letter), dead_letter, order, links, safety })
     };
-    Ok(nest(found.into_iter().filter_map(view)))
-}
-
-/// Moves each blocked payment or refund below the issue of its order.
-fn nest(all: impl Iterator<Item = DeadLetterView>) -> Vec<DeadLetterView> {
-    let (blocked, mut dead_letters): (Vec<_>, Vec<_>) = all.partition(|issue| issue.safety == RetrySafety::OrderFirst);
-    for issue in blocked {
-        let is_its_order = |other: &DeadLetterView| other.order.order_id == issue.order.order_id && other.is_for_erp();
-        match dead_letters.iter().position(is_its_order) {
-            Some(at) => dead_letters
-                .insert(at + 1, DeadLetterView { cause: dead_letters[at].cause.clone(), is_below: true, ..issue }),
-            None => dead_letters.push(issue),
-        }
-    }
-    dead_letters
+    Ok(found.into_iter().filter_map(view).collect())
 }
 
 /// The missing mapping, or else the error message without its numbers, which differ between orders.
@@ -116,6 +101,11 @@ impl DeadLetterView {
     /// Whether the ERP rejected the order, which can then be resent or closed.
     pub fn is_rejected(&self) -> bool {
         self.dead_letter.reason == Reason::Rejected
+    }
+
+    /// Whether it follows by itself once the ERP has its order.
+    pub fn waits_for_order(&self) -> bool {
+        self.safety == RetrySafety::OrderFirst && (self.order.is_undecided || self.order.status == Status::Accepted)
     }
 
     /// Whether the message is for the ERP. Only then does it have an ERP reference.

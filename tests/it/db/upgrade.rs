@@ -198,7 +198,6 @@ fn stored_sentences_become_codes() {
                 "destination_changed order.created",
                 "message_rejected order.shipped",
                 "message_rejected payment.received",
-                "order_not_exported payment.received",
                 "order_rejected order.created",
                 "order_rejected order.created",
                 "outcome_unknown message.requested",

@@ -235,7 +235,7 @@ on_either_database! {
         assert_eq!(erp.requests("POST").len(), 2);
     }
 
-    async fn a_blocked_payment_is_listed_below_its_order(world: World) {
+    async fn rejections_are_grouped_and_listed_without_their_payments(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Reject("no product 17"), Step::Reject("no product 18")]);
@@ -247,11 +247,7 @@ on_either_database! {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
         assert_eq!(page.matches(r#"<section class="card group">"#).count(), 1, "{page}");
-        let (_, below) = page.split_once(r#"<li class="below">"#).expect("the payment is below its order");
-        assert!(below.contains("Resolve order first") && below.contains(&paid), "{page}");
-        let rows: Vec<&str> = page.split("<li").filter(|row| row.contains("/desk/orders/ord_")).collect();
-        let order = rows.iter().position(|row| row.starts_with(r#" class="below""#)).expect("it was just found") - 1;
-        assert!(rows[order].contains(&paid) && rows[order].contains("no product 1"), "{page}");
+        assert_eq!(page.matches("/desk/orders/ord_").count(), 2, "{page}");
     }
 
     async fn issue_pages_are_shorter_when_orders_are_large_in_matrix(world: World) {

@@ -211,7 +211,7 @@ on_either_database! {
         assert_eq!(operator.page("/desk/orders").await.matches("Needs attention").count(), 1);
     }
 
-    async fn a_payment_is_closed_only_together_with_its_order(world: World) {
+    async fn a_waiting_payment_is_an_issue_only_once_its_order_is_closed(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Reject("no")]);
@@ -220,14 +220,15 @@ on_either_database! {
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         relay.drain(&world).await;
         let operator = Operator::new(&world).await;
-        let page = operator.page("/desk/stuck").await;
-        let tokens = values(&page, "issue");
-        for (selected, left) in [(&tokens[1..], 2), (&tokens[..], 0)] {
-            let issues = selected.iter().map(|token| ("issue", *token));
-            let form: Vec<_> = issues.chain([("action", "close"), ("reason", "a test")]).collect();
+        let page = operator.page(&format!("/desk/orders/{order_id}")).await;
+        assert!(page.matches("card case").count() == 1 && page.contains("waits for this order"), "{page}");
+        for title in ["The ERP rejected the order", "Could not deliver"] {
+            let page = operator.page("/desk/stuck").await;
+            assert!(page.contains("1 issue needs attention") && page.contains(title), "{page}");
+            let form = [("issue", values(&page, "issue")[0]), ("action", "close"), ("reason", "a test")];
             operator.post("/desk/stuck/apply", &form).await.expect(303);
-            assert_eq!(values(&operator.page("/desk/stuck").await, "issue").len(), left);
         }
+        assert!(operator.page("/desk/stuck").await.contains("Nothing needs attention"));
     }
 
     async fn a_paused_erp_gets_nothing_until_it_is_resumed(world: World) {
