@@ -189,6 +189,15 @@ impl IssueCode {
             && !matches!(self, C::ParcelNotRecorded | C::ChangeRejected | C::StockUnknown | C::StockRejected)
     }
 
+    /// Whether [`Params::detail`] is an error message, which is not written for a clerk.
+    fn quotes_error(self) -> bool {
+        use IssueCode as C;
+        matches!(
+            self,
+            C::EventUnreadable | C::OrderUnreadable | C::ImportRejected | C::ChangeRejected | C::ParcelNotRecorded
+        ) || IssueCode::AWAITING_SHOP.contains(&self)
+    }
+
     /// Whether the event is still pending, and is retried.
     #[must_use]
     pub fn is_failure(self) -> bool {
@@ -353,20 +362,39 @@ impl Issue {
         self
     }
 
-    /// Tells the operator what happened and what to do.
+    /// The [main text](Issue::main_text), followed by the [technical one](Issue::technical_text).
     #[must_use]
     pub fn text(&self) -> String {
+        match self.technical_text() {
+            Some(technical) => format!("{} {technical}", self.main_text()),
+            None => self.main_text(),
+        }
+    }
+
+    /// What an administrator needs: the original error, or a command to run.
+    #[must_use]
+    pub fn technical_text(&self) -> Option<String> {
+        let text = match self.code {
+            _ if self.params.text.is_some() => None,
+            IssueCode::ShopKeyRevoked => Some("Run 'shop set' to issue a new key"),
+            IssueCode::UnknownStatus => {
+                Some("To always import this status, add it to 'bought' with 'shop set --settings'")
+            }
+            IssueCode::StockUnknown => Some("'stock preview' lists them all"),
+            code => self.params.detail.as_deref().filter(|_| code.quotes_error()),
+        };
+        text.map(sentence)
+    }
+
+    /// Tells the operator what happened and what to do.
+    #[must_use]
+    pub fn main_text(&self) -> String {
         let Params { amount, currency, value, detail, erp_reference, text, .. } = &self.params;
         if let Some(text) = text {
             return text.clone();
         }
         let amount = amount.as_ref().zip(currency.as_ref()).map(|(amount, currency)| format!(" ({amount} {currency})"));
-        let detail = detail.as_ref().map(|detail| {
-            let mut characters = detail.trim_end_matches('.').chars();
-            let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
-            let rest = characters.as_str();
-            format!("{first}{rest}{}", if rest.ends_with('?') { "" } else { "." })
-        });
+        let detail = detail.as_deref().filter(|_| !self.code.quotes_error()).map(sentence);
         let (what, advice) = template(self.code);
         let what = what.replace("{amount}", &amount.unwrap_or_default());
         let what = what.replace("{value}", value.as_deref().unwrap_or("?"));
@@ -376,7 +404,14 @@ impl Issue {
     }
 }
 
-/// What happened, and what to do. [`Params::detail`] is shown between the two.
+fn sentence(text: &str) -> String {
+    let mut characters = text.trim_end_matches('.').chars();
+    let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
+    let rest = characters.as_str();
+    format!("{first}{rest}{}", if rest.ends_with('?') { "" } else { "." })
+}
+
+/// What happened, and what to do. [`Params::detail`] is shown between the two, unless it is an error.
 #[expect(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn template(code: IssueCode) -> (&'static str, &'static str) {
     use IssueCode as C;
@@ -390,10 +425,17 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Enter nothing in the ERP by hand: it would arrive twice. Done discards the webhook.",
         ),
         C::ShopKeyRevoked => (
-            "The shop's key was revoked. Run 'shop set' to issue a new one.",
+            "The shop's key was revoked. Have an administrator issue a new one.",
             "Enter nothing in the ERP by hand: it would arrive twice.",
         ),
-        C::EventUnreadable | C::OrderUnreadable | C::OrderIncomplete | C::DeliveryDiffers => ("", ""),
+        C::DeliveryDiffers => ("", ""),
+        C::EventUnreadable => {
+            ("The shop sent something that is not an order.", "Have an administrator check its webhooks.")
+        }
+        C::OrderUnreadable => ("The shop's order cannot be read.", "Correct and save it in the shop."),
+        C::OrderIncomplete => {
+            ("The shop sent the order without its details.", "Check it in the shop, and save it again.")
+        }
         C::StaleSnapshot => (
             "The shop sent {value} that a newer version of the order lacks. Was its clock put back?",
             "Check the order in the shop and save it again.",
@@ -403,11 +445,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              restored from a backup?",
             "Nothing about this id is sent to the ERP any more. To deliver the new order, create it again in the shop.",
         ),
-        C::ImportRejected => ("The order could not be imported.", ""),
-        C::UnknownStatus => (
-            "The order has the custom status '{value}'. Was it purchased?",
-            "If so, import it, and add the status to 'bought' with 'shop set --settings'. If not, choose Done.",
-        ),
+        C::ImportRejected => ("The order could not be imported.", "Correct and save it in the shop."),
+        C::UnknownStatus => {
+            ("The order has the custom status '{value}'. Was it purchased?", "If so, import it. If not, choose Done.")
+        }
         C::PurchaseDateUnknown => {
             ("The checkout began before the first day of imports, and the purchase date is unknown.", IMPORT)
         }
@@ -477,7 +518,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::ParcelNotRecorded => ("The parcel {value} did not reach the shop.", "Enter it in the shop by hand."),
         C::StockUnknown => (
             "The stock of some products is not synced ({value} in all).",
-            "Correct their SKUs, or switch off their stock management in the shop. 'stock preview' lists them all.",
+            "Correct their SKUs, or switch off their stock management in the shop.",
         ),
         C::StockRejected => (
             "The shop does not show the new stock of some products ({value} in all).",
@@ -537,6 +578,17 @@ mod tests {
     #[test]
     fn the_subject_of_a_refund_is_the_one_that_version_0_1_stored() {
         assert_eq!(refund_subject("woocommerce/sk", "30", "31"), "dlv_ff1c5fb4d3f9cf847623e7a4b6c27d5d");
+    }
+
+    #[test]
+    fn commands_and_errors_are_not_in_the_main_text() {
+        for &code in IssueCode::ALL {
+            let text = Issue::new(code).main_text();
+            assert!(!["--", "'shop ", "'erp ", "'stock "].iter().any(|command| text.contains(command)), "{text}");
+        }
+        let issue = Issue::new(IssueCode::ChangeRejected).value("a new line").detail("psycopg2 error");
+        assert_eq!(issue.main_text(), "The ERP did not apply a change: a new line. Make it in the ERP by hand.");
+        assert_eq!(issue.technical_text().unwrap(), "Psycopg2 error.");
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::desk::issues;
 use crate::desk::layout::{Layout, with_done};
 use crate::desk::request::{DeskContext, html, redirect};
 use crate::id::OrderId;
+use crate::issues::Issue;
 use crate::problem::{Code, Problem};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,6 +31,7 @@ struct Selected {
     number: String,
     customer: String,
     summary: String,
+    technical_texts: Vec<String>,
     target: Target,
     /// Why the action does not apply to it.
     obstacle: Option<&'static str>,
@@ -141,7 +143,8 @@ fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Select
         order_id: Some(issue.order.order_id.clone()),
         number: issue.order.number.clone(),
         customer: issue.order.customer.clone(),
-        summary: format!("{}: {}", issue.summary(), issue.dead_letter.detail),
+        summary: issue.summary(),
+        technical_texts: vec![issue.dead_letter.detail.clone()],
         target: Target::Operation { operation_id: issue.dead_letter.operation_id.clone(), since: issue.seen_at() },
         obstacle,
     }
@@ -159,7 +162,8 @@ fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
         order_id: issue.open.order_id.clone(),
         number: if issue.number.is_empty() { issue.open.channel.clone() } else { issue.number.clone() },
         customer: issue.customer.clone(),
-        summary: issue.open.text(),
+        summary: issue.open.issues.iter().map(Issue::main_text).collect::<Vec<_>>().join(" "),
+        technical_texts: issue.technical_texts(),
         target: Target::ShopIssue { issue_id: issue.open.issue_id.clone() },
         obstacle,
     }

@@ -83,6 +83,17 @@ impl DeadLetterView {
         }
     }
 
+    /// What to do, without the words of the remote system.
+    pub fn advice(&self) -> String {
+        if self.safety == RetrySafety::OrderFirst && !self.waits_for_order() {
+            return "Its order was closed, so it is not sent. Return the money, or book it by hand.".to_owned();
+        }
+        match &self.dead_letter.unmapped {
+            Some(source) => format!("Choose what the ERP uses for {}. {}", source.label(), self.safety.text()),
+            None => self.safety.text().to_owned(),
+        }
+    }
+
     /// Since when it has needed attention.
     pub fn since(&self) -> DisplayTime {
         DisplayTime(self.dead_letter.since)

@@ -96,9 +96,18 @@ impl ShopIssuesView {
     /// The text of each issue. Changed values are left to [`ShopIssuesView::changes`].
     pub fn texts(&self) -> Vec<String> {
         let text = |issue: &Issue| {
-            if issue.params.changes.is_empty() { issue.text() } else { issue.clone().value("see the table").text() }
+            if issue.params.changes.is_empty() {
+                issue.main_text()
+            } else {
+                issue.clone().value("see the table").main_text()
+            }
         };
         self.open.issues.iter().map(text).filter(|text| !text.is_empty()).collect()
+    }
+
+    /// The errors and commands that go with the issues.
+    pub fn technical_texts(&self) -> Vec<String> {
+        self.open.issues.iter().filter_map(Issue::technical_text).collect()
     }
 
     /// The changed values, each with its label.
