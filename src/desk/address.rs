@@ -59,6 +59,31 @@ struct Page {
     reason: String,
     /// Why the submitted form was rejected.
     error: Option<String>,
+    country_change: Option<CountryChange>,
+}
+
+/// A correction to another country, whose tax may differ.
+struct CountryChange {
+    from: String,
+    to: String,
+}
+
+impl CountryChange {
+    /// The change that the submitted form makes. The command rejects a country that is no code.
+    async fn of(context: &DeskContext) -> Result<Option<CountryChange>, Problem> {
+        let order_id = OrderId::from(context.parameter());
+        let found = context.read(move |db, tenant_id| queries::order(db, tenant_id, &order_id)).await?;
+        let (_, mut order) = found.ok_or_else(order::not_found)?;
+        // An order without this address was taxed by its other one.
+        let addresses = [kind(context).of(&mut order).take(), order.shipping_address, order.billing_address];
+        let from = addresses.into_iter().find_map(|address| address?.country);
+        let to = context.field("country").to_ascii_uppercase();
+        Ok(from.filter(|from| to.len() == 2 && *from != to).map(|from| CountryChange { from, to }))
+    }
+}
+
+fn kind(context: &DeskContext) -> AddressKind {
+    AddressKind::from_text(context.field("kind")).unwrap_or(AddressKind::Shipping)
 }
 
 impl Page {
@@ -70,11 +95,17 @@ impl Page {
 /// `GET /desk/orders/{orderId}/address?kind=shipping`.
 pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
     context.who.require(CorrectAddress::SPEC.scope)?;
-    page(&context, None).await
+    page(&context, None, None).await
 }
 
-/// `POST /desk/orders/{orderId}/address`. A rejected form is shown again with its input.
+/// `POST /desk/orders/{orderId}/address`. A rejected form is shown again with its input, and so is
+/// one whose new country is not confirmed.
 pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
+    context.who.require(CorrectAddress::SPEC.scope)?;
+    let country_change = CountryChange::of(&context).await?;
+    if country_change.as_ref().is_some_and(|change| change.to != context.field("confirmedCountry")) {
+        return page(&context, None, country_change).await;
+    }
     let fields: Vec<_> = RECIPIENT.iter().chain(PLACE).map(|(name, ..)| (*name, context.field(name))).collect();
     let mut address = command::object(&fields);
     let lines: Vec<&str> = context.field("lines").lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -98,14 +129,18 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
         }
         Err(problem) => return Err(problem),
     };
-    let mut response = page(&context, Some(error)).await?;
+    let mut response = page(&context, Some(error), country_change).await?;
     *response.status_mut() = status;
     Ok(response)
 }
 
-/// The form, with the stored address or, after an `error`, with the operator's input.
-async fn page(context: &DeskContext, error: Option<String>) -> Result<HttpResponse, Problem> {
-    let kind = AddressKind::from_text(context.field("kind")).unwrap_or(AddressKind::Shipping);
+/// The form, with the stored address or, once submitted, with the operator's input.
+async fn page(
+    context: &DeskContext,
+    error: Option<String>,
+    country_change: Option<CountryChange>,
+) -> Result<HttpResponse, Problem> {
+    let kind = kind(context);
     let order_id = OrderId::from(context.parameter());
     let read = context.read_with_layout(move |db, tenant_id| {
         let entry = queries::entries(db, tenant_id, &[&order_id])?.remove(&order_id);
@@ -115,9 +150,11 @@ async fn page(context: &DeskContext, error: Option<String>) -> Result<HttpRespon
     let (entry, (row, mut document)) = found.ok_or_else(order::not_found)?;
     let current = kind.of(&mut document).take();
 
-    let value = |name: &str, stored: Option<&String>| match error {
-        Some(_) => context.field(name).to_owned(),
-        None => stored.cloned().unwrap_or_default(),
+    let is_submitted = error.is_some() || country_change.is_some();
+    // The warning must not hide a change that was made since the form was opened.
+    let version = context.field("version").parse().ok().filter(|_| error.is_none()).unwrap_or(row.version);
+    let value = |name: &str, stored: Option<&String>| {
+        if is_submitted { context.field(name).to_owned() } else { stored.cloned().unwrap_or_default() }
     };
     let input =
         |(name, label, of): &TextField| Input { name, label, value: value(name, current.as_ref().and_then(of)) };
@@ -125,12 +162,13 @@ async fn page(context: &DeskContext, error: Option<String>) -> Result<HttpRespon
         layout,
         entry,
         kind,
-        version: row.version,
+        version,
         current: current.as_ref().map(address_lines).unwrap_or_default(),
         recipient: RECIPIENT.iter().map(input).collect(),
         street: value("lines", current.as_ref().map(|address| address.lines.join("\n")).as_ref()),
         place: PLACE.iter().map(input).collect(),
         reason: value("reason", None),
-        error: error.clone(),
+        error,
+        country_change,
     }))
 }

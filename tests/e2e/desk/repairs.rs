@@ -86,6 +86,9 @@ fn an_address_is_corrected_and_the_order_is_resent() {
             browser.reads("Check the field 'country'").await;
             browser.fill("Country code", "DE").await;
             browser.click("Save and resend").await;
+            browser.reads("the country changes from DK to DE").await;
+            browser.tick("The tax is also right").await;
+            browser.click("Save and resend").await;
             browser.reads("53111 Bonn").await;
             relay.drain(&world).await;
             browser.reads("The ERP has it as S00001").await;

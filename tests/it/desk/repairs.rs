@@ -166,6 +166,25 @@ on_either_database! {
         assert!(!operator.page(&format!("/desk/orders/{order_id}")).await.contains("/address"), "a webhook ERP takes no changes");
     }
 
+    async fn an_address_in_another_country_is_saved_only_after_a_warning_about_the_tax(world: World) {
+        let shop = world.shop();
+        let body = support::orders::with(&json!({"billingAddress": {"city": "Bonn", "country": "DE"}}));
+        let created = shop.post("/v1/orders", "1", &body).await.expect(201).json();
+        let order_id = created["orderId"].as_str().expect("an id");
+        let operator = Operator::new(&world).await;
+        let path = format!("/desk/orders/{order_id}/address");
+        let form = |kind, confirmed| [("kind", kind), ("city", "Bern"), ("country", "ch"), ("version", "1"), ("confirmedCountry", confirmed)];
+
+        for (kind, confirmed) in [("billing", ""), ("shipping", ""), ("shipping", "AT")] {
+            let page = operator.post(&path, &form(kind, confirmed)).await.expect(200).text();
+            assert!(page.contains("from DE to CH") && page.contains("keeps the tax"), "{page}");
+            assert_eq!([values(&page, "city"), values(&page, "confirmedCountry")], [["Bern"], ["CH"]]);
+        }
+        assert_eq!(world.count("interventions"), 0);
+        operator.post(&path, &form("shipping", "CH")).await.expect(303);
+        assert_eq!(order(&shop, order_id).await["shippingAddress"]["country"], "CH");
+    }
+
     async fn an_unsafe_retry_needs_a_confirmation_and_a_reason(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
