@@ -7,6 +7,7 @@ use model::ledger::{Ledger, OrderState, PaymentStatus, Stop};
 
 use crate::issues::health::State;
 use crate::store::order::{Fulfilment, Status};
+use crate::store::order_check::Verdict;
 
 /// A short status that displays as a `<span>`. It contains no user input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,11 +86,21 @@ pub fn of_payment(status: PaymentStatus) -> Badge {
 }
 
 /// How much of an order has shipped.
-fn of_fulfilment(fulfilment: Fulfilment) -> Badge {
+pub fn of_fulfilment(fulfilment: Fulfilment) -> Badge {
     match fulfilment {
         Fulfilment::Open => Badge(Tone::Neutral, "Not shipped"),
         Fulfilment::Partly => Badge(Tone::Info, "Shipped in part"),
         Fulfilment::Shipped => Badge(Tone::Good, "Shipped"),
+    }
+}
+
+/// How an order compares with the ERP.
+pub fn of_verdict(verdict: Verdict) -> Badge {
+    match verdict {
+        Verdict::Agrees => Badge(Tone::Good, "Agree"),
+        Verdict::Differs => Badge(Tone::Bad, "Differ"),
+        Verdict::Accepted => Badge(Tone::Warning, "Accepted"),
+        Verdict::NotChecked => Badge(Tone::Neutral, "Not checked"),
     }
 }
 

@@ -12,10 +12,13 @@ mod address;
 mod assets;
 mod audit_log;
 mod badge;
+mod books;
 mod chart;
+mod check;
 mod command;
 mod connections;
 mod csv;
+mod differences;
 mod display;
 mod issues;
 mod layout;
@@ -52,6 +55,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .route("/stuck", request::form(issues::bulk::preview))
             .route("/stuck/apply", request::form(issues::bulk::apply))
             .route("/orders", request::page(orders::show))
+            .route("/differences.csv", request::page(differences::download))
             .route("/orders.csv", request::page(orders::download))
             .route("/orders/{orderId}", request::page(order::show))
             .route("/orders/{orderId}/erp", request::page(links::open_in_erp))

@@ -7,6 +7,7 @@ use model::order::{Address, LineKind, OrderLine};
 use rust_decimal::Decimal;
 
 use super::badge::Badges;
+use super::check::CheckView;
 use super::display::DisplayTime;
 use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::shop_view::{self, ShopIssuesView};
@@ -50,6 +51,7 @@ struct Page {
     has_waiting_money: bool,
     may_cancel: bool,
     may_correct: bool,
+    check: CheckView,
     totals: Vec<totals::Row>,
     transactions: Vec<Transaction>,
     money_forms: Vec<MoneyForm>,
@@ -157,6 +159,7 @@ fn read(
         delay: (entry.status == Status::Accepted && dead_letters.is_empty()).then(|| Delay::of(erp)).flatten(),
         shop_issues: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
         badges: Badges::of(&ledger),
+        check: CheckView::read(db, tenant_id, &row, &ledger)?,
         stop: stop(&ledger),
         may_cancel: may_change && row.fulfilment == Fulfilment::Open,
         may_correct: may_change && takes_address && row.erased_at.is_none(),

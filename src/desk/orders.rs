@@ -1,14 +1,11 @@
 //! `/desk/orders`: the order list, with search, filters and CSV export.
 
 use std::collections::HashSet;
-use std::io;
 
 use actix_web::HttpResponse;
-use actix_web::http::header::CONTENT_DISPOSITION;
 use actix_web::web::Bytes;
 use askama::Template;
 use chrono::{NaiveDate, NaiveTime};
-use futures_util::{StreamExt, stream};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::layout::Layout;
@@ -20,8 +17,10 @@ use crate::api::http::page::parse_timestamp;
 use crate::api::search::{self, Filter, Keys};
 use crate::db::{self, Cursor, Db, DbError};
 use crate::id::{OrderId, TenantId};
+use crate::order::verdicts::Window;
 use crate::problem::{Code, Problem};
-use crate::store::order::Status;
+use crate::store::order::{Fulfilment, PaymentStatus, Status, debts};
+use crate::store::order_check::Verdict;
 
 /// Orders per page.
 const LIMIT: i64 = 50;
@@ -39,15 +38,37 @@ struct Page {
     orders: Vec<(Entry, badge::Badges)>,
     /// The ids of the orders that have an open issue.
     flagged: HashSet<OrderId>,
-    /// The options of the status filter: value and label.
-    statuses: Vec<(&'static str, &'static str)>,
-    status: String,
+    selects: [Select; 4],
+    /// Whether the filter by payment leaves out older orders.
+    needs_reindex: bool,
     channel: String,
     from: String,
     to: String,
     /// The filters as a query string.
     filters: String,
     next: Option<String>,
+}
+
+/// A filter with a fixed set of values.
+struct Select {
+    name: &'static str,
+    label: &'static str,
+    /// Each value with its label.
+    options: Vec<(String, &'static str)>,
+    selected: String,
+}
+
+fn selects(context: &DeskContext) -> [Select; 4] {
+    fn options<T: Copy + ToString>(all: &[T], badge: fn(T) -> badge::Badge) -> Vec<(String, &'static str)> {
+        all.iter().map(|value| (value.to_string(), badge(*value).1)).collect()
+    }
+    let all = [
+        ("status", "Status", options(Status::ALL, badge::of_status)),
+        ("payment", "Payment", options(PaymentStatus::ALL, badge::of_payment)),
+        ("shipping", "Shipping", options(Fulfilment::ALL, badge::of_fulfilment)),
+        ("verdict", "Shop and ERP", options(Verdict::ALL, badge::of_verdict)),
+    ];
+    all.map(|(name, label, options)| Select { name, label, options, selected: context.field(name).to_owned() })
 }
 
 /// The length of a date such as 2026-12-17.
@@ -60,7 +81,7 @@ const LAST: db::Timestamp = match NaiveDate::from_ymd_opt(9999, 12, 31) {
 };
 
 /// The query parameters that filter the list.
-const FILTERS: [&str; 5] = ["q", "status", "channel", "from", "to"];
+const FILTERS: [&str; 8] = ["q", "status", "payment", "shipping", "verdict", "channel", "from", "to"];
 
 /// `GET /desk/orders`. A search with a single match redirects to that order.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
@@ -69,9 +90,10 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         let page = criteria.page(db, tenant_id, LIMIT)?;
         let orders = queries::listed(db, tenant_id, &page.ids)?;
         let flagged = queries::needing_attention(db, tenant_id, &orders)?;
-        Ok((flagged, queries::with_badges(db, tenant_id, orders)?, page.next))
+        let needs_reindex = criteria.filter.payment.is_some() && debts::needs_backfill(db, tenant_id)?;
+        Ok((flagged, queries::with_badges(db, tenant_id, orders)?, page.next, needs_reindex))
     };
-    let (layout, (flagged, orders, next)) = context.read_with_layout(read).await?;
+    let (layout, (flagged, orders, next, needs_reindex)) = context.read_with_layout(read).await?;
     if let [(only, _)] = orders.as_slice()
         && !layout.q.is_empty()
         && next.is_none()
@@ -83,8 +105,8 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     Ok(html(&Page {
         orders,
         flagged,
-        statuses: Status::ALL.iter().map(|status| (status.as_str(), badge::of_status(*status).1)).collect(),
-        status: field("status"),
+        selects: selects(&context),
+        needs_reindex,
         channel: field("channel"),
         from: day("from"),
         to: day("to"),
@@ -92,6 +114,27 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         next: next.as_ref().map(Cursor::encode),
         layout,
     }))
+}
+
+/// The period and the cursor of a request.
+pub fn window(context: &DeskContext) -> Result<Window, Problem> {
+    // `desk.js` appends the user's UTC offset, as in 2026-12-17+13:00. Without one, the range
+    // covers that date in every time zone.
+    let bound = |name: &str, time: &str, anywhere: &str| {
+        let read = |text: &str| {
+            let wrong = || Problem::new(Code::InvalidParameter, format!("'{name}' must be a date such as 2026-12-17."));
+            let (day, offset) = text.split_at_checked(DAY).ok_or_else(wrong)?;
+            let offset = if offset.is_empty() { anywhere } else { offset };
+            parse_timestamp(&format!("{day}T{time}{offset}")).ok_or_else(wrong)
+        };
+        Some(context.field(name)).filter(|text| !text.is_empty()).map(read).transpose()
+    };
+    Ok(Window {
+        from: bound("from", "00:00:00", "+14:00")?,
+        // The last date is inclusive. Timestamps have microsecond precision, so all are before this.
+        to: bound("to", "23:59:59.999999999", "-12:00")?.map(|to| to.min(LAST)),
+        after: Cursor::decode(context.field("after")),
+    })
 }
 
 /// The search term and the filters.
@@ -104,26 +147,16 @@ struct Criteria {
 impl Criteria {
     fn of(context: &DeskContext) -> Result<Criteria, Problem> {
         let text = |name: &str| Some(context.field(name).to_owned()).filter(|text| !text.is_empty());
-        // `desk.js` appends the user's UTC offset, as in 2026-12-17+13:00. Without one, the range
-        // covers that date in every time zone.
-        let bound = |name: &str, time: &str, anywhere: &str| {
-            let read = |text: String| {
-                let wrong =
-                    || Problem::new(Code::InvalidParameter, format!("'{name}' must be a date such as 2026-12-17."));
-                let (day, offset) = text.split_at_checked(DAY).ok_or_else(wrong)?;
-                let offset = if offset.is_empty() { anywhere } else { offset };
-                parse_timestamp(&format!("{day}T{time}{offset}")).ok_or_else(wrong)
-            };
-            text(name).map(read).transpose()
-        };
+        let Window { from, to, after } = window(context)?;
         let filter = Filter {
             status: Status::from_text(context.field("status")),
+            payment: PaymentStatus::from_text(context.field("payment")),
+            fulfilment: Fulfilment::from_text(context.field("shipping")),
+            verdict: Verdict::from_text(context.field("verdict")),
             channel: text("channel"),
-            from: bound("from", "00:00:00", "+14:00")?,
-            // The last date is inclusive. Timestamps have microsecond precision, so all are before
-            // this.
-            to: bound("to", "23:59:59.999999999", "-12:00")?.map(|to| to.min(LAST)),
-            after: Cursor::decode(context.field("after")),
+            from,
+            to,
+            after,
             ..Filter::default()
         };
         Ok(Criteria { q: text("q"), filter })
@@ -138,19 +171,8 @@ impl Criteria {
 /// `GET /desk/orders.csv`: streams the newest matching orders, at the pace of the client.
 pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
     let begin = Download { criteria: Criteria::of(&context)?, left: MAX_EXPORT, context };
-    let mut head = csv::begin();
-    csv::row(&mut head, &["order", "number", "customer", "channel", "status", "erpReference", "total", "createdAt"]);
-    // Load the first batch before responding, so that its failure still yields an error page.
-    let (first, rest) = begin.next_batch().await?;
-    let rest = stream::try_unfold(rest, async |rest: Option<Download>| {
-        let Some(rest) = rest else { return Ok(None) };
-        rest.next_batch().await.map(Some).map_err(|problem| io::Error::other(problem.detail))
-    });
-    let response = HttpResponse::Ok()
-        .content_type("text/csv; charset=utf-8")
-        .insert_header((CONTENT_DISPOSITION, "attachment; filename=\"orders.csv\""))
-        .streaming(stream::iter([Ok(Bytes::from(head)), Ok(first)]).chain(rest));
-    Ok(response)
+    let columns = ["order", "number", "customer", "channel", "status", "erpReference", "total", "createdAt"];
+    csv::download("orders.csv", &columns, begin, Download::next_batch).await
 }
 
 /// A CSV export in progress.

@@ -1,4 +1,4 @@
-//! `/desk`: the overview of issues, connection health, sales channels and delivery times.
+//! `/desk`: the overview of issues, the books, connection health, sales channels and delivery times.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use actix_web::HttpResponse;
 use askama::Template;
 use chrono::{DurationRound, TimeDelta};
 
+use super::books::Books;
 use super::chart::{Column, Histogram, axis_top, columns};
 use super::display::{DisplayTime, MAX_COUNT, capped_count, span};
 use super::layout::Layout;
@@ -37,6 +38,7 @@ const MISSED: i64 = 3;
 struct Page {
     layout: Layout,
     sentence: String,
+    books: Books,
     /// The connections that are in use.
     connections: Vec<Health>,
     /// The age of the oldest issue.
@@ -82,6 +84,7 @@ struct Channel {
 /// The query results for the page.
 struct OverviewData {
     tally: Tally,
+    books: Books,
     connections: Vec<Health>,
     /// The orders of all channels, by hour.
     hourly: Vec<i64>,
@@ -100,6 +103,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let top = axis_top(found.hourly.iter().copied().max().unwrap_or_default());
     Ok(html(&Page {
         sentence: sentence(found.tally.count, &found.connections),
+        books: found.books,
         backlog: erp.and_then(|erp| erp.backlog).unwrap_or_default(),
         connections: found.connections,
         oldest: found.tally.oldest.map(|oldest| span(now - oldest)),
@@ -134,6 +138,7 @@ fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
     let counts = hourly_counts(db, tenant_id, now)?;
     Ok(OverviewData {
         tally: issues::tally(db, tenant_id, MAX_COUNT)?,
+        books: Books::read(db, tenant_id)?,
         connections: health::of_tenant(db, tenant_id)?,
         hourly: (0..HOURS).map(|hour| counts.values().map(|counts| counts[hour]).sum()).collect(),
         channels: channels(db, tenant_id, counts, now)?,

@@ -181,6 +181,12 @@ impl IssueCode {
             || IssueCode::COMPARED.contains(&self)
     }
 
+    /// Whether closing the issue accepts a difference between the shop and the ERP.
+    #[must_use]
+    pub fn is_difference(self) -> bool {
+        self == IssueCode::GoodsReturned || IssueCode::COMPARED.contains(&self)
+    }
+
     /// Whether the inbox raises and ends the issue. The others do not depend on a shop's snapshot.
     #[must_use]
     pub fn is_of_inbox(self) -> bool {

@@ -17,6 +17,7 @@ use super::{Issue, IssueCode, Params};
 use crate::db::schema::{issues, operations, orders};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
+use crate::store::audit_log::{self, Decision};
 use crate::store::order::OrderRow;
 use crate::store::shop::events::{self, Event, Source, of_order};
 use crate::store::shop::{self, OrderKey, Shop, snapshots};
@@ -130,6 +131,13 @@ pub(super) fn delete(db: &mut Db, row: &Row) -> Result<(), DbError> {
 /// The issues of an order, including closed ones.
 pub fn of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<(Issue, State)>, DbError> {
     rows_of_order(db, key)?.iter().map(|row| Ok((row.issue()?, row.state))).collect()
+}
+
+/// The latest decision by which an operator has accepted a difference of an order.
+pub fn acceptance(db: &mut Db, key: &OrderKey) -> Result<Option<Decision>, DbError> {
+    let closed = rows_of_order(db, key)?.into_iter().filter(|row| row.state == State::Closed);
+    let issue_ids: Vec<String> = closed.filter(|row| row.code.is_difference()).map(|row| row.issue_id).collect();
+    Ok(audit_log::about(db, &key.tenant_id, &issue_ids)?.pop().map(|(_, decision)| decision))
 }
 
 /// Makes `raised` the issues of the event's order, inside the caller's transaction.

@@ -116,7 +116,7 @@ function prefillKey(form) {
 localise(document);
 document.addEventListener("keydown", onKey);
 document.addEventListener("change", onSelect);
-document.getElementById("filters")?.addEventListener("formdata", sendOffsets);
+document.addEventListener("formdata", sendOffsets);
 const signIn = document.getElementById("sign-in");
 if (signIn) prefillKey(signIn);
 else {

@@ -33,6 +33,7 @@ struct Selected {
     summary: String,
     technical_texts: Vec<String>,
     target: Target,
+    is_difference: bool,
     /// Why the action does not apply to it.
     obstacle: Option<&'static str>,
 }
@@ -53,7 +54,14 @@ struct Preview {
 }
 
 impl Preview {
+    fn differences(&self) -> usize {
+        self.included.iter().filter(|issue| issue.is_difference).count()
+    }
+
     fn title(&self) -> String {
+        if !self.is_retry && self.differences() > 0 && self.differences() == self.included.len() {
+            return format!("Accept {}", counted(self.differences(), "difference"));
+        }
         format!("{} {}", if self.is_retry { "Retry" } else { "Close" }, counted(self.included.len(), "issue"))
     }
 
@@ -145,6 +153,7 @@ fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Select
         customer: issue.order.customer.clone(),
         summary: issue.summary(),
         technical_texts: vec![issue.dead_letter.detail.clone()],
+        is_difference: false,
         target: Target::Operation { operation_id: issue.dead_letter.operation_id.clone(), since: issue.seen_at() },
         obstacle,
     }
@@ -164,6 +173,7 @@ fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
         customer: issue.customer.clone(),
         summary: issue.open.issues.iter().map(Issue::main_text).collect::<Vec<_>>().join(" "),
         technical_texts: issue.technical_texts(),
+        is_difference: issue.is_difference(),
         target: Target::ShopIssue { issue_id: issue.open.issue_id.clone() },
         obstacle,
     }

@@ -9,6 +9,7 @@ use crate::desk::links::{Links, Sites, order_path};
 use crate::desk::queries::{self, Entry};
 use crate::id::{OrderId, TenantId};
 use crate::issues::{Issue, IssueCode, ShopIssues};
+use crate::order::verdicts::{self, Checking};
 
 /// The open issues of one order of a shop, or one issue of the shop itself.
 pub struct ShopIssuesView {
@@ -21,7 +22,7 @@ pub struct ShopIssuesView {
     pub total: String,
     /// The order's pages elsewhere.
     pub links: Links,
-    /// Whether the order can be evaluated again.
+    /// Whether the order can be evaluated, or compared with the ERP, again.
     pub allows_recheck: bool,
 }
 
@@ -30,15 +31,16 @@ pub fn read(db: &mut Db, tenant_id: &TenantId, found: Vec<ShopIssues>) -> Result
     let ids: Vec<&OrderId> = found.iter().filter_map(|open| open.order_id.as_ref()).collect();
     let orders = queries::entries(db, tenant_id, &ids)?;
     let sites = Sites::read(db, tenant_id)?;
+    let is_checked = verdicts::checking(db, tenant_id)? != Checking::Unsupported;
     let view = |open: ShopIssues| {
         let order = open.order_id.as_ref().and_then(|id| orders.get(id));
-        ShopIssuesView::new(open, order, &sites)
+        ShopIssuesView::new(open, order, &sites, is_checked)
     };
     Ok(found.into_iter().map(view).collect())
 }
 
 impl ShopIssuesView {
-    fn new(open: ShopIssues, order: Option<&Entry>, sites: &Sites) -> ShopIssuesView {
+    fn new(open: ShopIssues, order: Option<&Entry>, sites: &Sites, is_checked: bool) -> ShopIssuesView {
         let summary = open.summary.clone();
         let external_id = open.external_order_id.as_deref();
         let mut links = match order {
@@ -49,13 +51,14 @@ impl ShopIssuesView {
         let reported = summary.link.filter(|link| link.starts_with("https://") || link.starts_with("http://"));
         links.shop = links.shop.or(reported);
         let has_shop_order = external_id.is_some() && sites.shop(&open.channel).is_some();
+        let is_of_inbox = has_shop_order && open.issues.iter().any(|issue| issue.code.is_of_inbox());
         let number = summary.number.or(order.map(|order| order.number.clone()));
         ShopIssuesView {
             number: number.or(external_id.map(str::to_owned)).unwrap_or_default(),
             customer: summary.customer.or(order.map(|order| order.customer.clone())).unwrap_or_default(),
             total: summary.amount.or(order.map(|order| order.total.clone())).unwrap_or_default(),
             links,
-            allows_recheck: has_shop_order && open.issues.iter().any(|issue| issue.code.is_of_inbox()),
+            allows_recheck: is_of_inbox || (is_checked && order.is_some()),
             open,
         }
     }
@@ -73,6 +76,11 @@ impl ShopIssuesView {
     /// Whether closing it would discard a webhook that is still being retried.
     pub fn is_being_retried(&self) -> bool {
         self.open.issues.iter().any(|issue| issue.code.is_failure())
+    }
+
+    /// Whether closing it would accept a difference between the shop and the ERP.
+    pub fn is_difference(&self) -> bool {
+        self.open.issues.iter().any(|issue| issue.code.is_difference())
     }
 
     /// Whether closing it would let an underpaid order ship.

@@ -17,14 +17,19 @@ fn every_page_is_accessible() {
     prove(Dialect::Sqlite, |world| async move {
         let (odoo, relay) = (FakeOdoo::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with_odoo(&world, &odoo).await;
-        buy(&shop, "1", "ABC", "DE").await;
+        let differing = buy(&shop, "1", "ABC", "DE").await;
         let order = buy(&shop, "2", "TEE-2019", "DE").await;
         relay.drain(&world).await;
+        let order_id = differing.trim_start_matches("/desk/orders/");
+        let payment = json!({"orderId": order_id, "amount": "4", "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+        support::checks::check(&world, order_id, "INV/2027/00001", "9");
         let address = format!("{order}/address");
         let pages = [
             "/desk",
             "/desk/orders",
             &order,
+            &differing,
             &address,
             "/desk/mappings",
             "/desk/mappings/edit?source=sku:TEE-2019",

@@ -56,7 +56,7 @@ impl Fixture {
 }
 
 #[track_caller]
-fn assert_shows(page: &str, texts: &[&str]) {
+pub fn assert_shows(page: &str, texts: &[&str]) {
     for text in texts {
         assert!(page.contains(text), "{text}: {page}");
     }

@@ -17,6 +17,7 @@ use support::wait::eventually;
 use support::world::{CLIENT, TENANT, World, on_either_database, on_postgres};
 
 mod balance;
+mod books;
 pub mod repairs;
 
 const VIEW_SCOPES: &[&str] = &["orders:read", "operations:read"];

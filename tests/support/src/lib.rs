@@ -1,6 +1,7 @@
 //! Shared by all test binaries: databases, the running service, its clients, fake remote systems
 //! and fault injection. See `README.md`.
 
+pub mod checks;
 pub mod cluster;
 pub mod conformance;
 pub mod database;

@@ -1,0 +1,49 @@
+//! The part of the overview that says whether the books are right.
+
+use askama::Template;
+
+use super::badge::{self, Badge, Tone};
+use crate::db::{Db, DbError};
+use crate::id::TenantId;
+use crate::order::verdicts::{self, Checking, Counts};
+use crate::store::order::debts::{self, Debts};
+use crate::store::order_check::Verdict;
+
+/// A tenant's verdicts and debts.
+#[derive(Template)]
+#[template(path = "books.html")]
+pub struct Books {
+    checking: Checking,
+    counts: Counts,
+    debts: Vec<Debts>,
+    needs_reindex: bool,
+}
+
+impl askama::filters::HtmlSafe for Books {}
+
+impl Books {
+    /// Counts and sums a tenant's orders.
+    pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<Books, DbError> {
+        Ok(Books {
+            checking: verdicts::checking(db, tenant_id)?,
+            counts: verdicts::counts(db, tenant_id)?,
+            debts: debts::totals(db, tenant_id)?,
+            needs_reindex: debts::needs_backfill(db, tenant_id)?,
+        })
+    }
+
+    fn answer(&self) -> Badge {
+        let Counts { agrees, differs, accepted, not_checked } = self.counts;
+        if differs > 0 {
+            Badge(Tone::Bad, "No")
+        } else if self.checking != Checking::Running || agrees + accepted == 0 {
+            Badge(Tone::Neutral, "Unknown")
+        } else if not_checked > 0 {
+            Badge(Tone::Info, "No open difference so far")
+        } else if accepted > 0 {
+            Badge(Tone::Good, "Yes, except as accepted")
+        } else {
+            Badge(Tone::Good, "Yes")
+        }
+    }
+}

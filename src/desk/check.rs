@@ -1,0 +1,161 @@
+//! The part of an order's page that shows the shop and the ERP side by side.
+
+use askama::Template;
+use model::ledger::{Balance, ComparedLine, Comparison, DifferenceKind, DocumentKind, Ledger};
+use rust_decimal::Decimal;
+
+use super::badge;
+use super::display::DisplayTime;
+use crate::db::{Db, DbError};
+use crate::id::TenantId;
+use crate::issues;
+use crate::money::Currency;
+use crate::order::verdicts::{self, Checking};
+use crate::store::audit_log::Decision;
+use crate::store::order::OrderRow;
+use crate::store::order_check::{Check, Verdict};
+use crate::store::shop::OrderKey;
+
+/// The last check of an order.
+#[derive(Template)]
+#[template(path = "order_check.html")]
+pub struct CheckView {
+    check: Check,
+    checking: Checking,
+    acceptance: Option<Decision>,
+    balance: Balance,
+    currency: Option<Currency>,
+}
+
+impl askama::filters::HtmlSafe for CheckView {}
+
+/// An amount on both sides. A side that has no such figure is a dash.
+struct Row {
+    label: String,
+    shop: String,
+    erp: String,
+    differs: bool,
+    is_result: bool,
+}
+
+/// Who has accepted the differences of a check, and why.
+pub fn acceptance(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    check: &Check,
+) -> Result<Option<Decision>, DbError> {
+    if check.verdict != Verdict::Accepted {
+        return Ok(None);
+    }
+    issues::stored::acceptance(db, &OrderKey::of_issues(tenant_id, order))
+}
+
+impl CheckView {
+    /// Loads the check of an order.
+    pub fn read(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, ledger: &Ledger) -> Result<CheckView, DbError> {
+        let (check, checking) = verdicts::of_order(db, tenant_id, &order.order_id)?;
+        Ok(CheckView {
+            acceptance: acceptance(db, tenant_id, order, &check)?,
+            check,
+            checking,
+            balance: ledger.balance(),
+            currency: Currency::from_code(&order.currency),
+        })
+    }
+
+    fn checked_at(&self) -> Option<DisplayTime> {
+        self.check.checked_at.map(DisplayTime)
+    }
+
+    fn row(&self, label: &str, shop: Option<Decimal>, erp: Option<Decimal>) -> Row {
+        let money = |amount: Option<Decimal>| match amount.zip(self.currency) {
+            Some((amount, currency)) => currency.format_amount(amount),
+            None => "–".to_owned(),
+        };
+        Row { label: label.to_owned(), shop: money(shop), erp: money(erp), differs: false, is_result: false }
+    }
+
+    fn amounts(&self, comparison: &Comparison) -> Vec<Row> {
+        let books = comparison.books.as_ref();
+        let mut rows = vec![self.row("Order total", self.balance.total, books.map(|books| books.total))];
+        if !self.balance.credited().is_zero() {
+            rows.push(self.row("Credited by refunds", Some(-self.balance.credited()), None));
+        }
+        let mut invoiced = Decimal::ZERO;
+        for document in books.iter().flat_map(|books| &books.documents) {
+            let (kind, amount) = match document.kind {
+                DocumentKind::Invoice => ("Invoice", document.total),
+                DocumentKind::CreditNote => ("Credit note", -document.total),
+            };
+            let words = [Some(kind), document.number.as_deref(), (!document.posted).then_some("(draft)")];
+            rows.push(self.row(&words.into_iter().flatten().collect::<Vec<_>>().join(" "), None, Some(amount)));
+            invoiced += amount;
+        }
+        if let Some(rest) = comparison.erp_net_sale.map(|net_sale| net_sale - invoiced).filter(|rest| !rest.is_zero()) {
+            rows.push(self.row(
+                if rest.is_sign_negative() { "Still to credit" } else { "Still to invoice" },
+                None,
+                Some(rest),
+            ));
+        }
+        rows.push(Row {
+            differs: has(comparison, &[DifferenceKind::NetSale, DifferenceKind::MissingSale], None),
+            is_result: true,
+            ..self.row("Net sale", self.balance.net_sale(), comparison.erp_net_sale)
+        });
+        for payment in &comparison.payments {
+            let payer = if payment.same_customer { "" } else { " (of another customer)" };
+            rows.push(Row {
+                differs: has(comparison, &[DifferenceKind::Payment, DifferenceKind::Payer], Some(&payment.name)),
+                ..self.row(&format!("Payment {}{payer}", payment.name), Some(payment.shop), Some(payment.erp))
+            });
+        }
+        rows
+    }
+
+    /// The differences that no row shows.
+    fn remarks(comparison: &Comparison) -> Vec<&'static str> {
+        use DifferenceKind as D;
+        let remark = |kind| match kind {
+            D::MissingSale => Some("The ERP has no sale for this order."),
+            D::ActiveSale => Some("The order is cancelled, and the sale is not."),
+            D::CancelledSale => Some("The sale is cancelled, and the customer has goods."),
+            D::NotStopped => Some("The order may not ship, and the ERP ships it."),
+            D::NotReleased => Some("The order may ship, and the ERP holds it back."),
+            D::UnsettledReturn => Some("Goods have come back, and are neither refunded nor sent again."),
+            D::Shortfall | D::Excess | D::NetSale | D::Payment | D::Payer => None,
+        };
+        comparison.differences.iter().filter_map(|difference| remark(difference.kind)).collect()
+    }
+
+    /// The two tables, each with its heading.
+    fn tables(&self, comparison: &Comparison) -> [(&'static str, Vec<Row>); 2] {
+        let goods = |line: &ComparedLine| Row {
+            label: line.name.clone(),
+            shop: quantities(&[(line.ordered, "ordered"), (line.credited, "credited")]),
+            erp: quantities(&[
+                (line.shipped, "shipped"),
+                (line.returned, "returned"),
+                (line.open.unwrap_or_default(), "to ship"),
+            ]),
+            differs: has(comparison, &[DifferenceKind::Shortfall, DifferenceKind::Excess], Some(&line.name)),
+            is_result: false,
+        };
+        [("Money", self.amounts(comparison)), ("Goods", comparison.lines.iter().map(goods).collect())]
+    }
+}
+
+fn has(comparison: &Comparison, kinds: &[DifferenceKind], name: Option<&str>) -> bool {
+    comparison
+        .differences
+        .iter()
+        .any(|difference| kinds.contains(&difference.kind) && difference.name.as_deref() == name)
+}
+
+/// One line of text for each quantity that is not zero.
+fn quantities(all: &[(Decimal, &str)]) -> String {
+    let known = all.iter().filter(|(qty, _)| !qty.is_zero());
+    let lines: Vec<String> = known.map(|(qty, what)| format!("{} {what}", qty.normalize())).collect();
+    if lines.is_empty() { "–".to_owned() } else { lines.join("\n") }
+}

@@ -1,0 +1,120 @@
+//! Verdicts and debts, as the desk and the API report them.
+
+use order_service::api::search;
+use order_service::commands::amend_order::AmendOrder;
+use order_service::order::verdicts::{self, Counts};
+use serde_json::json;
+
+use super::balance::assert_shows;
+use super::repairs::{Operator, values};
+use crate::workers::retention::connect;
+use support::checks::{check, exported};
+use support::relay::submit;
+use support::world::{TENANT, World, on_both_databases};
+
+async fn assert_lists(world: &World, query: &str, expected: &[&str]) {
+    let page = world.shop().get(&format!("/v1/orders?{query}")).await.expect(200).json();
+    let orders = page["orders"].as_array().expect("a page has orders");
+    assert_eq!(orders.iter().filter_map(|order| order["orderId"].as_str()).collect::<Vec<_>>(), expected, "{query}");
+}
+
+fn counts(world: &World) -> Counts {
+    verdicts::counts(&mut connect(world.database()), TENANT).expect("the database works")
+}
+
+on_both_databases! {
+    async fn verdicts_are_shown_counted_and_filtered(world: World) {
+        let [old, right, new] = exported(&world, ["Ada", "Bob", "Cleo"]).await;
+        world.database().execute(&format!("UPDATE orders SET created_at = '2020-01-15 12:00:00' WHERE order_id = '{old}'"));
+        check(&world, &old, "INV/1", "27");
+        check(&world, &right, "INV/2", "30");
+        assert_eq!(counts(&world), Counts { agrees: 1, differs: 1, accepted: 0, not_checked: 1 });
+        for (query, order_id) in [("verdict=differs", &old), ("verdict=agrees", &right), ("verdict=not_checked", &new), ("q=inv/1", &old)] {
+            assert_lists(&world, query, &[order_id]).await;
+        }
+        let operator = Operator::new(&world).await;
+        let list = operator.page("/desk/orders?verdict=differs&payment=unpaid&shipping=open").await;
+        assert!(list.contains("Ada") && !list.contains("Bob"), "{list}");
+        let page = operator.page(&format!("/desk/orders/{old}")).await;
+        assert_shows(&page, &["Invoice INV/1", r#"30.00 EUR</td><td class="number">27.00 EUR"#, "3 to ship", "checked <time"]);
+        let path = format!("/v1/orders/{old}/check");
+        let body = world.shop().get(&path).await.expect(200).json();
+        assert_eq!(body["comparison"]["differences"], json!([{"kind": "net_sale", "shop": "30", "erp": "27"}]));
+        world.caller("other", "shop", &["orders:read"]).get(&path).await.expect(404);
+        assert_shows(&operator.page("/desk").await, &[">No</span>"]);
+
+        check(&world, &old, "INV/1", "30");
+        check(&world, &new, "INV/3", "30");
+        assert_shows(&operator.page("/desk").await, &[">Yes</span>"]);
+        world.database().execute("UPDATE connections SET poll_fault = 'no access'");
+        assert_shows(&operator.page("/desk").await, &[">Unknown</span>", "The ERP is not being read"]);
+        for kind in ["tryton", "webhook", "sandbox"] {
+            world.database().execute(&format!("UPDATE connections SET kind = '{kind}'"));
+            assert_eq!(counts(&world), Counts { not_checked: 2, ..Counts::default() });
+            assert_lists(&world, "verdict=agrees", &[]).await;
+            assert_eq!(world.shop().get(&path).await.expect(200).json()["verdict"], "not_checked");
+        }
+    }
+
+    async fn a_difference_is_accepted_with_a_reason_and_stays_in_the_export(world: World) {
+        let [order_id, right] = exported(&world, ["=1+1", "Bob"]).await;
+        check(&world, &order_id, "INV/1", "27.5");
+        check(&world, &right, "INV/2", "30");
+        let operator = Operator::new(&world).await;
+        let page = operator.page("/desk/stuck").await;
+        assert_shows(&page, &["Accept the difference", "Check again"]);
+        let issue_id = values(&page, "issue")[0];
+        let preview = operator.post("/desk/stuck", &[("action", "close"), ("issue", issue_id)]).await.expect(200);
+        assert_shows(&preview.text(), &["Accept 1 difference?"]);
+
+        let path = format!("/desk/deliveries/{issue_id}/resolve");
+        operator.post(&path, &[("outcome", "again")]).await.expect(303);
+        assert_eq!(world.count("order_checks WHERE due_at IS NOT NULL"), 1);
+        assert_shows(&operator.page("/desk/differences.csv").await, &["not_checked"]);
+        operator.post(&path, &[("outcome", "done")]).await.expect(400);
+        operator.post(&path, &[("outcome", "done"), ("reason", "@Eva agreed")]).await.expect(303);
+        check(&world, &order_id, "INV/1", "27.5");
+        assert_shows(&operator.page(&format!("/desk/orders/{order_id}")).await, &["accepted by anna: @Eva agreed"]);
+
+        let export = operator.page("/desk/differences.csv?from=2020-01-01").await;
+        assert_eq!(export.lines().count(), 2, "{export}");
+        assert_shows(&export, &["\"'=1+1\"", r#""accepted","anna","'@Eva agreed","net_sale","","EUR",30,27.5,-2.5"#]);
+        assert_eq!(operator.page("/desk/differences.csv?to=2020-01-01").await.lines().count(), 1);
+    }
+
+    async fn debts_are_summed_by_direction_and_currency(world: World) {
+        let [reduced, raised, shipped, _untouched] = exported(&world, ["Ada", "Bob", "Cleo", "Dan"]).await;
+        let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write", "shipments:write"]);
+        let pay = async |order_id: &str, currency: &str| {
+            let payment = json!({"orderId": order_id, "amount": 30, "currency": currency, "method": "card"});
+            shop.post("/v1/payments", order_id, &payment).await.expect(201);
+        };
+        let costing = |total: &str, currency: &str| json!({
+            "customerId": "c", "currency": currency, "pricesIncludeTax": true,
+            "items": [{"lineId": "1", "sku": "MUG", "qty": 3, "total": total}], "totals": {"gross": total},
+        });
+        for (order_id, total) in [(&reduced, "17.10"), (&raised, "35")] {
+            pay(order_id, "EUR").await;
+            submit::<AmendOrder>(&world, order_id, &costing(total, "EUR")).await;
+        }
+        shop.post("/v1/shipments", "s", &json!({"orderId": shipped, "externalShipmentId": "1"})).await.expect(201);
+        let in_yen = shop.post("/v1/orders", "yen", &costing("2000000100", "JPY")).await.expect(201).json();
+        pay(in_yen["orderId"].as_str().expect("an id"), "JPY").await;
+        let operator = Operator::new(&world).await;
+        let sums = [r#">12.90 EUR</td><td class="number">35.00 EUR"#, r#">0 JPY</td><td class="number">2000000070 JPY"#];
+        assert_shows(&operator.page("/desk").await, &sums);
+        assert_lists(&world, "paymentStatus=refund_due", &[&reduced]).await;
+        assert_lists(&world, "paymentStatus=payment_due", &[&raised]).await;
+        assert_lists(&world, "paymentStatus=unpaid&fulfilment=shipped", &[&shipped]).await;
+
+        // As the migration leaves the orders of an earlier version.
+        world.database().execute("UPDATE orders SET payment_status = NULL, debt = 0");
+        for path in ["/desk", "/desk/orders?payment=paid"] {
+            assert_shows(&operator.page(path).await, &["are left out"]);
+        }
+        search::reindex(&mut connect(world.database()), TENANT).expect("the database works");
+        let page = operator.page("/desk").await;
+        assert_shows(&page, &sums);
+        assert!(!page.contains("are left out"));
+    }
+}
