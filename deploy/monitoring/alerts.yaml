@@ -38,7 +38,7 @@ groups:
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersNeedAPerson
-        expr: max by (tenant) (orders_stuck - orders_stuck_refunds or orders_stuck) > 0
+        expr: max by (tenant) (orders_stuck - orders_stuck_refunds - orders_stuck_differences or orders_stuck) > 0
         for: 5m
         labels:
           severity: critical
@@ -59,6 +59,18 @@ groups:
           description: >-
             The customers have been refunded, but the ERP has no credit notes. `GET /v1/stuck` lists
             them with the reason.
+          runbook: docs/runbook.md#alerts
+
+      - alert: OrdersBooksDiffer
+        expr: max by (tenant) (orders_stuck_differences) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.tenant }}: {{ $value }} orders differ from the ERP"
+          description: >-
+            Their invoices, goods or payments are not what the shop has. The desk shows both sides
+            and what to do. Correct each difference, or accept it with a reason.
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersWaitTooLong

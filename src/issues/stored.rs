@@ -512,16 +512,16 @@ pub fn oldest(db: &mut Db, tenant_id: &TenantId, limit: i64) -> Result<Vec<Times
         .load(conn))?)
 }
 
-/// How many entries of a tenant are about refunds only.
-pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
+/// How many entries of a tenant have only issues with these codes.
+pub fn count_only(db: &mut Db, tenant_id: &TenantId, codes: &[IssueCode]) -> Result<i64, DbError> {
     let open: Vec<((String, Option<String>), IssueCode)> = on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
         .select(((issues::channel, issues::external_order_id), issues::code))
         .load(conn))?;
-    let mut refunds_only = HashMap::new();
+    let mut has_no_other = HashMap::new();
     for (order, code) in open {
-        *refunds_only.entry(order).or_insert(true) &= IssueCode::REFUNDS.contains(&code);
+        *has_no_other.entry(order).or_insert(true) &= codes.contains(&code);
     }
-    Ok(refunds_only.into_values().map(i64::from).sum())
+    Ok(has_no_other.into_values().map(i64::from).sum())
 }

@@ -1,8 +1,8 @@
 //! The metrics collector. Once a minute it reads the database-wide gauges, so that a scrape never
 //! queries the database.
 //!
-//! Each query uses an index, and its cost depends on the pending work, not on the size of the
-//! tables.
+//! Each query uses an index, and its cost depends on the pending work, the open debts and the last
+//! month's orders, not on the size of the tables.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,9 +14,11 @@ use diesel::prelude::*;
 use crate::db::schema::{operations, tenants};
 use crate::db::{self, Db, DbError, Pool};
 use crate::id::TenantId;
+use crate::issues::IssueCode;
+use crate::order::verdicts;
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, poll};
-use crate::store::order::channels;
+use crate::store::order::{channels, debts};
 use crate::store::shop;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::metrics::gauge::{self, Gauge, Sample};
@@ -58,6 +60,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
         let found = channels::list(db, tenant_id, CHANNELS)?;
         channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
         due.extend(oldest_due(db, tenant_id)?);
+        samples.extend(books(db, tenant_id, &names.of(tenant_id))?);
         let tally = issues::tally(db, tenant_id, i64::MAX)?;
         let labels = [names.of(tenant_id)];
         samples.push(sample(&gauge::STUCK, labels.clone(), tally.count));
@@ -92,6 +95,22 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
         samples.extend(last.map(|at| sample(&gauge::LAST_ORDER, labels, seconds(at))));
     }
     samples.extend(due.into_iter().min().map(|due| sample(&gauge::OLDEST_DUE, [], seconds(due))));
+    Ok(samples)
+}
+
+/// The differences, verdicts and debts of a tenant with this label.
+fn books(db: &mut Db, tenant_id: &TenantId, tenant: &str) -> Result<Vec<Sample>, DbError> {
+    let differences = issues::stored::count_only(db, tenant_id, IssueCode::COMPARED)?;
+    let mut samples = vec![sample(&gauge::STUCK_DIFFERENCES, [tenant.to_owned()], differences)];
+    for (verdict, count) in verdicts::counts(db, tenant_id)?.by_verdict() {
+        samples.push(sample(&gauge::VERDICTS, [tenant, verdict.as_str()].map(str::to_owned), count));
+    }
+    for total in debts::totals(db, tenant_id)? {
+        for (to, amount) in [("customers", total.to_customers), ("shop", total.to_shop)] {
+            let labels = [tenant, total.currency.code(), to].map(str::to_owned);
+            samples.push(sample(&gauge::OWED, labels, debts::minor_units(amount, total.currency.minor_digits())));
+        }
+    }
     Ok(samples)
 }
 

@@ -1,4 +1,4 @@
-# Unit tests of deploy/monitoring/alerts.yaml: a healthy service, only pending refunds, and everything failing
+# Unit tests of deploy/monitoring/alerts.yaml: a healthy service, only warnings, and everything failing
 # from time 0. Run by tests/tools/check-alerts.sh.
 rule_files: [../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
@@ -10,6 +10,7 @@ tests:
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="b"}', values: "0x1500" }
       - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "0x1500" }
+      - { series: 'orders_stuck_differences{instance="a",tenant="acme"}', values: "0x1500" }
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0+60x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0+60x1500" }
       - { series: 'orders_erp_polled_timestamp_seconds{instance="a",tenant="acme"}', values: "0+60x1500" }
@@ -24,16 +25,18 @@ tests:
       - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
       - { expr: ALERTS, eval_time: 25h, exp_samples: [] }
 
-  - name: only refunds wait
+  - name: refunds and differences are only warnings
     interval: 1m
     input_series:
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
-      - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "2x1500" }
+      - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "3x1500" }
+      - { series: 'orders_stuck_differences{instance="a",tenant="acme"}', values: "1x1500" }
       - { series: 'orders_stuck_refunds{instance="a",tenant="acme"}', values: "2x1500" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2h
         exp_samples:
+          - { labels: '{alertname="OrdersBooksDiffer"}', value: 1 }
           - { labels: '{alertname="OrdersRefundsWait"}', value: 1 }
 
   - name: everything fails

@@ -27,7 +27,7 @@ pub struct Sample {
     pub gauge: &'static Gauge,
     /// The values of its labels.
     pub labels: Vec<String>,
-    /// A count, or a Unix timestamp in seconds.
+    /// A count, an amount in minor units, or a Unix timestamp in seconds.
     pub value: i64,
 }
 
@@ -62,6 +62,18 @@ gauges! {
     STUCK_REFUNDS = "orders_stuck_refunds",
         "Issues that concern refunds.",
         ["tenant"], i64::saturating_add;
+    /// Issues about differences, which have an alert of their own.
+    STUCK_DIFFERENCES = "orders_stuck_differences",
+        "Issues that concern only differences between an order and the ERP.",
+        ["tenant"], i64::saturating_add;
+    /// The results of the comparison with the ERP.
+    VERDICTS = "orders_verdicts",
+        "Orders by how they compare with the ERP. agrees and not_checked count the last 30 days.",
+        ["tenant", "verdict"], i64::saturating_add;
+    /// The debts of the shop and of its customers.
+    OWED = "orders_owed_minor_units",
+        "Money owed to customers or to the shop, in the currency's minor unit.",
+        ["tenant", "currency", "to"], i64::saturating_add;
     /// Connections whose circuit is open.
     CIRCUIT_OPEN = "orders_connection_resting_since_timestamp_seconds",
         "Since when a connection's circuit is open; absent while it is healthy. why is the outcome of its last attempt.",

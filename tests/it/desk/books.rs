@@ -1,8 +1,9 @@
-//! Verdicts and debts, as the desk and the API report them.
+//! Verdicts and debts, as the desk, the API and the metrics report them.
 
 use order_service::api::search;
 use order_service::commands::amend_order::AmendOrder;
 use order_service::order::verdicts::{self, Counts};
+use order_service::workers::collector;
 use serde_json::json;
 
 use super::balance::assert_shows;
@@ -22,6 +23,11 @@ fn counts(world: &World) -> Counts {
     verdicts::counts(&mut connect(world.database()), TENANT).expect("the database works")
 }
 
+fn gauge(world: &World, name: &str, labels: &[&str]) -> Option<i64> {
+    let samples = collector::read(&mut connect(world.database())).expect("the database works");
+    samples.iter().find(|sample| sample.gauge.name == name && sample.labels == labels).map(|sample| sample.value)
+}
+
 on_both_databases! {
     async fn verdicts_are_shown_counted_and_filtered(world: World) {
         let [old, right, new] = exported(&world, ["Ada", "Bob", "Cleo"]).await;
@@ -29,6 +35,8 @@ on_both_databases! {
         check(&world, &old, "INV/1", "27");
         check(&world, &right, "INV/2", "30");
         assert_eq!(counts(&world), Counts { agrees: 1, differs: 1, accepted: 0, not_checked: 1 });
+        assert_eq!(gauge(&world, "orders_verdicts", &["acme", "differs"]), Some(1));
+        assert_eq!(gauge(&world, "orders_stuck_differences", &["acme"]), Some(1));
         for (query, order_id) in [("verdict=differs", &old), ("verdict=agrees", &right), ("verdict=not_checked", &new), ("q=inv/1", &old)] {
             assert_lists(&world, query, &[order_id]).await;
         }
@@ -103,6 +111,7 @@ on_both_databases! {
         let operator = Operator::new(&world).await;
         let sums = [r#">12.90 EUR</td><td class="number">35.00 EUR"#, r#">0 JPY</td><td class="number">2000000070 JPY"#];
         assert_shows(&operator.page("/desk").await, &sums);
+        assert_eq!(gauge(&world, "orders_owed_minor_units", &["acme", "EUR", "customers"]), Some(1290));
         assert_lists(&world, "paymentStatus=refund_due", &[&reduced]).await;
         assert_lists(&world, "paymentStatus=payment_due", &[&raised]).await;
         assert_lists(&world, "paymentStatus=unpaid&fulfilment=shipped", &[&shipped]).await;
