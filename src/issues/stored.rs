@@ -389,6 +389,8 @@ pub struct ShopIssues {
     pub since: Timestamp,
     /// The id of the newest issue. Resolving it resolves the whole entry.
     pub issue_id: String,
+    /// The code of the newest issue.
+    pub newest: IssueCode,
     /// The channel of the shop.
     pub channel: String,
     /// The shop's id of the order.
@@ -490,6 +492,7 @@ fn entries(db: &mut Db, tenant_id: &TenantId, newest: &[Row]) -> Result<Vec<Shop
         Ok(ShopIssues {
             since: row.created_at,
             issue_id: row.issue_id.clone(),
+            newest: row.code,
             channel: row.channel.clone(),
             external_order_id: row.external_order_id.clone(),
             order_id: order_ids.get(&(row.channel.clone(), row.external_order_id.clone())).cloned(),

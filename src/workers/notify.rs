@@ -14,6 +14,7 @@ use crate::connectors::{Email, Failure, Mailers, SMTP};
 use crate::db::{Db, DbError, Pools, Timestamp};
 use crate::id::TenantId;
 use crate::issues::{self, health};
+use crate::order::verdicts;
 use crate::store::connection::{self, Connection, Destination};
 use crate::workers;
 
@@ -163,6 +164,8 @@ fn read(db: &mut Db, tenant_id: &TenantId, delay: Duration) -> Result<(Facts, Op
             connections: health::of_tenant(db, tenant_id)?,
             issue_count: issues::tally(db, tenant_id, i64::MAX)?.count,
             issues: issues::list(db, tenant_id, Some((now - delay, "")), MAX_ISSUES)?,
+            differing: verdicts::count_differing(db, tenant_id)?,
+            is_in_first_pass: verdicts::is_in_first_pass(db, tenant_id)?,
         };
         Ok((facts, connection::find(db, tenant_id, Destination::Mail)?))
     })

@@ -9,9 +9,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::db::Timestamp;
-use crate::issues::OpenIssue;
 use crate::issues::dead_letters::DeadLetterCode;
 use crate::issues::health::{ConnectionId, Health, State};
+use crate::issues::{IssueCode, OpenIssue};
 use crate::store::connection::Destination;
 
 /// The most causes that one notification lists.
@@ -25,10 +25,13 @@ pub struct Announced {
     down: BTreeSet<String>,
     /// The time of the newest announced issue. `None` if no issue is known to be open.
     issues_until: Option<Timestamp>,
+    /// When findings were last announced. That counted the most recent ones too, so the end of a
+    /// pass is no news of its own.
+    findings_until: Option<Timestamp>,
 }
 
 /// A tenant's state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// The database time.
     pub now: Timestamp,
@@ -40,6 +43,10 @@ pub struct Facts {
     pub issue_count: i64,
     /// Those that are older than `delay`, newest first.
     pub issues: Vec<OpenIssue>,
+    /// How many orders differ from the ERP.
+    pub differing: i64,
+    /// Whether older orders are getting their first check. Its findings are announced when it ends.
+    pub is_in_first_pass: bool,
 }
 
 /// A message for an operator.
@@ -69,15 +76,29 @@ pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced
             news.push(recovery(connection));
         }
     }
-    let newest = facts.issues.first().map(|issue| issue.position().0);
-    if newest > known.issues_until {
-        announced.issues_until = newest;
+    let is_news = |issue: &&OpenIssue| {
+        let since = Some(issue.position().0);
+        let is_withheld = is_finding(issue) && (facts.is_in_first_pass || since <= known.findings_until);
+        since > known.issues_until && !is_withheld
+    };
+    let new: Vec<&OpenIssue> = facts.issues.iter().filter(is_news).collect();
+    if let Some(newest) = new.first() {
+        announced.issues_until = Some(newest.position().0);
+        if new.iter().copied().any(is_finding) {
+            announced.findings_until = Some(facts.now);
+        }
         news.push(attention(facts));
     } else if facts.issue_count == 0 && announced.issues_until.take().is_some() {
         news.push(("All issues are resolved".to_owned(), "No order needs attention any more.".to_owned()));
     }
     let (subjects, paragraphs): (Vec<String>, Vec<String>) = news.into_iter().unzip();
     (!subjects.is_empty()).then(|| (Notification { subject: subjects.join("; "), paragraphs }, announced))
+}
+
+/// Whether a check against the ERP can have raised the entry's newest issue.
+fn is_finding(issue: &OpenIssue) -> bool {
+    let OpenIssue::Shop(entry) = issue else { return false };
+    entry.newest.follows_figures() || entry.newest == IssueCode::ParcelNotRecorded
 }
 
 /// Whether a stock sync fails because of an outage of its ERP or its shop. That includes an outage
@@ -141,7 +162,8 @@ fn attention(facts: &Facts) -> News {
     causes.truncate(MAX_CAUSES);
     let others = facts.issue_count - causes.iter().map(|(_, count)| count).sum::<i64>();
     causes.extend((others > 0).then(|| ("other or more recent".to_owned(), others)));
-    let lines: Vec<String> = causes.iter().map(|(cause, count)| format!("- {count} × {cause}")).collect();
+    let mut lines: Vec<String> = causes.iter().map(|(cause, count)| format!("- {count} × {cause}")).collect();
+    lines.extend((facts.differing > 0).then(|| format!("Orders that differ from the ERP: {}.", facts.differing)));
     let text = format!("{subject}:\n{}", lines.join("\n"));
     (subject, text)
 }
@@ -151,6 +173,7 @@ mod tests {
     use super::*;
     use crate::connectors::MessageType;
     use crate::issues::dead_letters::{DeadLetter, Reason};
+    use crate::issues::{Issue, ShopIssues};
     use crate::outbox::Kind;
     use crate::store::connection::outcome::Outcome;
 
@@ -191,6 +214,7 @@ mod tests {
                     .filter(|since| *since + 5 <= minute)
                     .map(|since| rejected(*since))
                     .collect(),
+                ..Facts::default()
             };
             let planned = plan(&known, &facts);
             assert_eq!(planned.as_ref().map(|(news, _)| news.subject.as_str()), subject, "minute {minute}");
@@ -226,11 +250,51 @@ mod tests {
                 Health::new(ConnectionId::Outgoing(Destination::Erp), erp, Some(0)),
                 Health::new(ConnectionId::Stock("web".to_owned()), State::Failing, None),
             ];
-            let facts = Facts { now: at(0), delay: Duration::ZERO, connections, issue_count: 0, issues: Vec::new() };
+            let facts = Facts { connections, ..Facts::default() };
             let (notification, announced) = plan(&known, &facts).unwrap();
             assert_eq!(notification.subject, subject);
             known = announced;
         }
+    }
+
+    fn difference(minute: u64) -> OpenIssue {
+        OpenIssue::Shop(ShopIssues {
+            since: at(minute),
+            issue_id: String::new(),
+            newest: IssueCode::NetSaleDiffers,
+            channel: String::new(),
+            external_order_id: None,
+            order_id: None,
+            issues: vec![Issue::new(IssueCode::NetSaleDiffers)],
+            summary: connector::shop::Summary::default(),
+        })
+    }
+
+    /// The minutes in which a notification is sent, if the first pass ends in minute 180.
+    fn notified(issues: &[OpenIssue]) -> Vec<u64> {
+        let mut known = Announced::default();
+        let mut minutes = Vec::new();
+        for minute in 5..300 {
+            let until = |minute| issues.iter().rev().filter(move |issue| issue.position().0 <= at(minute));
+            let facts = Facts {
+                now: at(minute),
+                issue_count: until(minute).count().try_into().unwrap(),
+                issues: until(minute - 5).cloned().collect(),
+                is_in_first_pass: minute < 180,
+                ..Facts::default()
+            };
+            if let Some((_, announced)) = plan(&known, &facts) {
+                known = announced;
+                minutes.push(minute);
+            }
+        }
+        minutes
+    }
+
+    #[test]
+    fn the_first_pass_is_announced_once_and_delays_no_rejection() {
+        assert_eq!(notified(&(0..=180).map(difference).collect::<Vec<_>>()), [180]);
+        assert_eq!(notified(&[difference(1), rejected(60), difference(61), difference(200)]), [65, 180, 205]);
     }
 
     #[test]

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use order_service::db::{Db, Pools};
+use order_service::db::{Db, Pools, Timestamp};
+use order_service::store::order_check;
 use order_service::workers::notify::Notifier;
 use order_service::workers::notify::recipients::{self, Channel};
 use serde_json::Value;
 
+use support::checks::{check, exported};
 use support::erp::{FakeErp, Request, Step, http_response};
 use support::relay::{ManualRelay, connect, connect_to, create, relay_config, shop_with};
 use support::scripted::{Action, Behaviour, Scripted};
@@ -80,6 +82,25 @@ on_either_database! {
         assert_eq!(subjects, ["[acme] ERP: unavailable", "[acme] ERP: healthy again"]);
         assert_eq!((&mails[0].recipients[..], erp.orders().len()), (&["ops@shop.example".to_owned()][..], 12));
         assert!(mails[0].text().contains("https://orders.example/desk"), "{}", mails[0].text());
+    }
+
+    async fn the_first_pass_after_an_upgrade_sends_one_notification(world: World) {
+        let order_ids = exported(&world, ["Ada", "Bob", "Cleo", "Rejected", "New"]).await;
+        world.database().execute(
+            "UPDATE orders SET created_at = '2020-01-01 00:00:00' WHERE document NOT LIKE '%New%'; \
+             UPDATE orders SET status = 'rejected', given_up_at = created_at WHERE document LIKE '%Rejected%'",
+        );
+        let mut db = crate::workers::retention::connect(world.database());
+        order_check::schedule_unchecked(&mut db, TENANT, Timestamp::default(), 10).expect("the database works");
+        let slack = Scripted::<Slack>::start();
+        let notifier = notifier(&world, Channel::Webhook, HOOK, &format!("http://{}/hook", slack.address()));
+        for order_id in &order_ids[..3] {
+            check(&world, order_id, "INV/1", "27");
+            check_later(&world, &notifier).await;
+        }
+        check_later(&world, &notifier).await;
+        let texts = slack.with(|slack| slack.0.clone());
+        assert!(matches!(&texts[..], [text] if text.contains("Orders that differ from the ERP: 3.")), "{texts:?}");
     }
 
     async fn issues_are_grouped_rate_limited_and_repeated_after_a_failure(world: World) {
