@@ -4,12 +4,13 @@ The rows of one delivered order are copied as text, with new ids and timestamps,
 any schema change. Indexes are built afterwards, which is much faster.
 """
 
+import json
 import re
 from datetime import datetime
 
 from fixtures import Erp, Service, until
 
-TABLES = ("orders", "order_lines", "order_names", "claims", "operations", "outbox", "attempts")
+TABLES = ("orders", "order_lines", "order_names", "order_checks", "claims", "operations", "outbox", "attempts")
 TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?"
 # A copy came `at` some time. Of its names one kind begins with that time, the other falls all over an index.
 COPIES = """
@@ -35,6 +36,16 @@ ORDER = {
         {"sku": "MUG-01", "name": "Mug", "qty": 2, "unitPrice": "9.00"},
     ],
 }
+INVOICE = {"kind": "invoice", "number": f"INV/{NUMBER}", "posted": True, "total": "38"}
+COMPARISON = {
+    "shopNetSale": "38",
+    "erpNetSale": "38",
+    "books": {"total": "38", "toInvoice": "0", "reversed": "0", "documents": [INVOICE]},
+    "lines": [
+        {"name": line["name"], "ordered": line["qty"], "credited": 0, "shipped": line["qty"], "returned": 0}
+        for line in ORDER["items"]
+    ],
+}
 
 
 class Model:
@@ -51,6 +62,11 @@ class Model:
         # The search term of a parcel. The parcel itself would need a second operation.
         self.query(
             f"INSERT INTO order_names (tenant_id, name, order_id) SELECT tenant_id, 'jd{NUMBER}', order_id FROM orders"
+        )
+        self.query(
+            "INSERT INTO order_checks (tenant_id, order_id, ordered_at, verdict, comparison, checked_at)"
+            f" SELECT tenant_id, order_id, created_at, 'agrees', '{json.dumps(COMPARISON)}', created_at FROM orders;"
+            f"INSERT INTO order_names (tenant_id, name, order_id) SELECT tenant_id, 'inv/{NUMBER}', order_id FROM orders"
         )
         # Each table has one order.
         names = "order_id, claims.operation_id, idempotency_key, message_id, external_order_id, orders.created_at"

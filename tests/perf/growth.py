@@ -1,6 +1,6 @@
 """`make bench-growth`: large tables, the cost of the retention job, and 1,000 long polls.
 
-Needs PostgreSQL 15 or later, and 5.5 GB of disk per million orders. `ROWS="100000 200000"` sets the sizes, and
+Needs PostgreSQL 15 or later, and 6.5 GB of disk per million orders. `ROWS="100000 200000"` sets the sizes, and
 `ONLY=desk` measures only the desk.
 """
 
@@ -30,7 +30,7 @@ DESK_REQUESTS = 50
 PAUSE = 75
 # Where the numbers of new orders begin, a range for each load; the orders that are there have the numbers below.
 FIRSTS = count(100_000_000, 1_000_000)
-BYTES_OF_AN_ORDER = 5_500
+BYTES_OF_AN_ORDER = 6_500
 MEMORY = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 MORE_SETTINGS = (
     "autovacuum = on",
@@ -43,6 +43,14 @@ MORE_SETTINGS = (
 )
 # What stays free on the disk, in bytes.
 RESERVE = 20_000_000_000
+# Checks count only for an Odoo. The exceptions are the oldest orders, which a scan would find last.
+BOOKS = """
+    INSERT INTO connections (tenant_id, destination, kind, url, options, created_at, updated_at, paused_at)
+    SELECT tenant_id, 'erp', 'odoo', 'http://127.0.0.1:1/', '{}', created_at, created_at, created_at FROM tenants;
+    UPDATE order_checks SET verdict = 'differs'
+    WHERE order_id IN (SELECT order_id FROM orders ORDER BY created_at LIMIT 100);
+    UPDATE orders SET payment_status = 'refund_due', debt = 100
+    WHERE order_id IN (SELECT order_id FROM orders ORDER BY created_at LIMIT 100)"""
 
 
 @contextmanager
@@ -87,6 +95,7 @@ def desk(postgres, model, rows):
             "UPDATE orders SET status = 'rejected'"
             " WHERE order_id IN (SELECT order_id FROM orders ORDER BY created_at DESC LIMIT 500)",
         )
+        postgres.query(database, BOOKS)
         cookie = service.serve().sign_in()
         number = f"{rows // 2:09}"
         order = postgres.query(database, f"SELECT order_id FROM orders WHERE external_order_id = '{number}'")
@@ -96,6 +105,13 @@ def desk(postgres, model, rows):
             "500 issues": ("/stuck", "Safe to retry"),
             "the newest orders": ("/orders", "Needs attention"),
             "rejected orders of a channel": ("/orders?status=rejected&channel=web", "Needs attention"),
+            "orders that agree": ("/orders?verdict=agrees", "Novak"),
+            "100 old orders that differ": ("/orders?verdict=differs", "Novak"),
+            "their export": ("/differences.csv", "Novak"),
+            "100 old refunds due": ("/orders?payment=refund_due", "Novak"),
+            "no match: not checked": ("/orders?verdict=not_checked", "No order matches"),
+            "no match: refunded": ("/orders?payment=refunded", "No order matches"),
+            "no match: shipped in part": ("/orders?shipping=partly", "No order matches"),
             "an order": (f"/orders/{order}", order),
             "its address form": (f"/orders/{order}/address", order),
             "connections": ("/connections", "Mail server"),
@@ -105,6 +121,7 @@ def desk(postgres, model, rows):
             "search: order number": (f"/orders?q=WEB-{number}", order),
             "search: full name": (f"/orders?q=JANA{number}+NOVAK", order),
             "search: e-mail address": (f"/orders?q=Jana{number}@example.org", order),
+            "search: invoice number": (f"/orders?q=INV/{number}", order),
             "search: tracking number": (f"/orders?q=JD{number}", order),
             "search: payment reference": (f"/orders?q=pi_{number}", order),
             "search: a surname in every order": ("/orders?q=Novak", "Older"),
