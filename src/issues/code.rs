@@ -508,7 +508,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::PaymentDiffers => ("A payment in the ERP differs from the order.", ""),
         C::SaleMissing => (
             "The ERP does not show a sale for this order. It was deleted, or lost in a restore.",
-            "Have an administrator export the order again, or cancel it. If the sale was entered by hand, accept this.",
+            "If it has yet to ship, have an administrator export it again, or cancel it. If it is cancelled, reverse \
+             any invoice. Then, or if the sale was entered by hand, accept this.",
         ),
         C::GoodsReturned => {
             ("The ERP has received the return {value}.", "Refund those goods in the shop, or send a replacement.")

@@ -101,8 +101,11 @@ pub fn ask_operator(issues: &mut IssueList, issue: Issue) {
 /// After the ERP has accepted an amendment, its lines and money are the order's, whatever it
 /// rejected of them before.
 pub fn on_amended(issues: &mut IssueList) {
-    let is_of_lines = |change: &Difference| matches!(change.field, Field::Quantity | Field::Price | Field::Total);
     issues.end(|issue| issue.code == IssueCode::ChangeRejected && issue.params.changes.iter().all(is_of_lines));
+}
+
+pub(super) fn is_of_lines(change: &Difference) -> bool {
+    matches!(change.field, Field::Quantity | Field::Price | Field::Total)
 }
 
 /// An operator who closed the issue of an overpayment may have returned it without recording that.

@@ -33,7 +33,21 @@ pub(crate) const CAUSES: &[IssueCode] = &[
     IssueCode::CancelledAfterShipping,
 ];
 
-/// Raises and ends the issues of a comparison. A dead letter is a cause, too.
+/// Whether an open issue can be the reason for a difference with this code. Goods that are about to
+/// leave, and the sale's state, wait for nothing.
+fn explains(cause: &Issue, code: IssueCode) -> bool {
+    use IssueCode as C;
+    let changes = &cause.params.changes;
+    match cause.code {
+        // An ERP that invoices what is delivered credits a return by itself.
+        C::GoodsReturned => code == C::NetSaleDiffers,
+        C::PaymentMismatch | C::PaymentNotSent => code == C::PaymentDiffers,
+        C::ChangeRejected if !changes.iter().any(decision::is_of_lines) => false,
+        other => CAUSES.contains(&other) && matches!(code, C::ShortDelivery | C::ExcessDelivery | C::NetSaleDiffers),
+    }
+}
+
+/// Raises and ends the issues of a comparison. A dead letter explains differences in money.
 pub fn review(
     issues: &mut IssueList,
     comparison: &Comparison,
@@ -42,22 +56,21 @@ pub fn review(
     has_dead_letter: bool,
 ) -> Verdict {
     let has_books = comparison.books.is_some();
-    if has_books && comparison.differences.is_empty() {
+    if has_books && comparison.shop_net_sale.is_some() && comparison.differences.is_empty() {
         decision::on_amended(issues);
     }
     let raised = issues_of(comparison, ledger);
     for &code in IssueCode::COMPARED {
-        let has_cause = match code {
-            IssueCode::SaleMissing | IssueCode::ReopenedInErp | IssueCode::CancelledAfterShipping => false,
-            // An ERP that invoices what is delivered credits a return by itself.
-            IssueCode::NetSaleDiffers if issues.has_open(&[IssueCode::GoodsReturned]) => true,
-            _ => has_books && (has_dead_letter || issues.has_open(CAUSES)),
-        };
+        let is_cause = |(cause, state): &(Issue, State)| *state == State::Open && explains(cause, code);
+        let is_of_money = matches!(code, IssueCode::NetSaleDiffers | IssueCode::PaymentDiffers);
+        let has_cause = (has_books && issues.0.iter().any(is_cause)) || (has_dead_letter && is_of_money);
         let is_closed_by_0_2 = |(issue, state): &(Issue, State)| {
             issue.code == code && *state == State::Closed && !issue.subject.starts_with(FIGURES)
         };
         match raised.iter().find(|issue| issue.code == code) {
-            Some(_) if has_cause || issues.0.iter().any(is_closed_by_0_2) => issues.end(|issue| issue.code == code),
+            Some(_) if has_cause => issues.end(|issue| issue.code == code),
+            // Version 0.2 showed no amount, so nobody has accepted one.
+            Some(issue) if issue.params.amount.is_none() && issues.0.iter().any(is_closed_by_0_2) => {}
             issue => issues.set(code, issue.cloned()),
         }
     }
@@ -87,6 +100,7 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
         D::UnsettledReturn => IssueCode::GoodsReturned,
         D::Shortfall => IssueCode::ShortDelivery,
         D::Excess => IssueCode::ExcessDelivery,
+        D::NetSale if has(D::ActiveSale) => IssueCode::ReopenedInErp,
         D::NetSale if has(D::Shortfall) => IssueCode::ShortDelivery,
         D::NetSale if has(D::Excess) => IssueCode::ExcessDelivery,
         D::NetSale => IssueCode::NetSaleDiffers,
@@ -95,13 +109,15 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
     let issue = |&code: &IssueCode| {
         let own: Vec<&Difference> = comparison.differences.iter().filter(|one| code_of(one) == code).collect();
         let first = *own.first()?;
-        let figures: Vec<String> = own.iter().take(5).filter_map(|difference| figures(difference, ledger)).collect();
+        let mut sentences: Vec<String> =
+            own.iter().take(5).filter_map(|difference| figures(difference, ledger)).collect();
         let mut issue = Issue::new(code).subject(&subject(&own));
         if matches!(first.kind, D::Shortfall | D::Excess) {
             issue = issue.value(&goods(&own));
         }
-        if let Some(advice) = advice(first, comparison, ledger) {
-            issue = issue.detail(&[figures, vec![advice.text(first, ledger)]].concat().join(" "));
+        sentences.extend(advice(first, comparison, ledger).map(|advice| advice.text(first, ledger)));
+        if !sentences.is_empty() {
+            issue = issue.detail(&sentences.join(" "));
         }
         let money = own.iter().find(|difference| difference.kind == D::NetSale);
         Some(match money.zip(Currency::from_code(&ledger.order.currency)) {
@@ -171,6 +187,8 @@ pub enum Advice {
     CancelCredit,
     /// The ERP credits a return by itself, and its refund has a credit note as well.
     CreditedTwice,
+    /// Staff have reversed an invoice, or a part of it.
+    InvoiceAgainOrRefund,
     /// The credit notes exceed the refunds.
     RefundOrCancelCredit,
     /// The refunds exceed the credit notes.
@@ -215,6 +233,7 @@ fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
         (true, _, true) => Advice::ReverseInvoice,
         (true, _, false) => Advice::CancelCredit,
         (false, _, false) if is_return => Advice::CreditedTwice,
+        (false, true, false) if (gap + books.reversed).abs() <= tolerance => Advice::InvoiceAgainOrRefund,
         (false, true, true) => Advice::AddCredit,
         (false, true, false) if -gap <= balance.refundable() => Advice::RefundOrCancelCredit,
         _ => Advice::UndoChange,
@@ -239,8 +258,9 @@ impl Advice {
                  goods off the order in the shop. Otherwise ship them, or refund their quantities."
             }
             Advice::TakeBackOrAdd => {
-                "Book the return of what has left, and take it off the sale and its delivery. If the customer is to \
-                 pay for it, add it to the order in the shop, and remove any line that was added in the ERP."
+                "If that replaces lost or broken goods, accept the difference. If it is a mistake, take it off the sale \
+                 and its delivery, and book the return once it is back. If the customer is to pay for it, add it to \
+                 the order in the shop, and remove any line that was added in the ERP."
             }
             Advice::ReverseInvoice => "The order is cancelled: reverse the invoice with a credit note of {gap}.",
             Advice::CancelCredit => {
@@ -250,6 +270,10 @@ impl Advice {
                 "That is the price of the returned goods, which an ERP credits by itself if it invoices delivered \
                  quantities. If so, cancel or reverse {gap} of the refund's credit note. If not, take back what was \
                  changed in the ERP."
+            }
+            Advice::InvoiceAgainOrRefund => {
+                "The invoice was reversed by {gap} in the ERP. If that was to correct it, invoice it again. If the \
+                 customer has yet to get that money, refund it in the shop, and no second credit note is made."
             }
             Advice::RefundOrCancelCredit => {
                 "The credit notes are {gap} higher than the refunds call for. If the customer has yet to get that \
@@ -263,8 +287,8 @@ impl Advice {
                  edit the order in the shop to match; a refund alone would be credited on top."
             }
             Advice::RestorePayment => {
-                "In the ERP, post that payment with the amount that was paid. Its memo must be the sale's number and \
-                 the payment's reference."
+                "If the money is booked in another way, accept the difference. Otherwise correct that payment in the \
+                 ERP, or enter it if it is gone. Its memo must be the sale's number and the payment's reference."
             }
             Advice::MovePayment => {
                 "In the ERP, cancel the payment, and enter it again for the invoice's customer with the same memo."

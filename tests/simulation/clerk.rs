@@ -121,6 +121,7 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
             sale.edits = Edits { dropped: sale.edits.dropped, ..Edits::default() };
             sale.reverse_postings();
         }
+        Advice::InvoiceAgainOrRefund => unreachable!("its staff link no credit note to the sale's lines"),
         Advice::RestorePayment | Advice::MovePayment => unreachable!("this ERP books no payments"),
     }
 }

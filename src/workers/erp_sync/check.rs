@@ -79,9 +79,10 @@ impl Ours {
     /// order that is older than the connection may have gone to another ERP.
     pub(super) fn without_sale(&self, erp: &Connection) -> Option<Comparison> {
         let ledger = &self.facts.ledger;
-        let was_seen = self.check.as_ref().is_some_and(|check| check.comparison.is_some());
+        let last = self.check.as_ref().and_then(|check| check.comparison.as_ref());
         let is_settled = self.backlog == Backlog::Empty && (ledger.state.is_in_erp() || ledger.state.is_cancelled());
-        (is_settled && (was_seen || self.row.created_at >= erp.created_at)).then(|| ledger.compare_without_sale())
+        (is_settled && (last.is_some() || self.row.created_at >= erp.created_at))
+            .then(|| ledger.compare_without_sale(last.and_then(|last| last.books.as_ref())))
     }
 
     /// Whether storing this result would change nothing. Polls overlap, so most results repeat.
@@ -130,7 +131,7 @@ impl Ours {
                 check = Check { comparison, checked_at: Some(self.read_at), ..check };
             }
             check = if order.version == self.row.version {
-                Check { due_at: self.next_check(check.verdict, now), ..check }
+                Check { due_at: self.next_check(&check, now), ..check }
             } else {
                 Check { verdict: Verdict::NotChecked, due_at: Some(now), ..check }
             };
@@ -138,12 +139,15 @@ impl Ours {
         })
     }
 
-    fn next_check(&self, verdict: Verdict, now: Timestamp) -> Option<Timestamp> {
+    fn next_check(&self, check: &Check, now: Timestamp) -> Option<Timestamp> {
         let unchanged_for = (now - self.row.updated_at).to_std().unwrap_or_default();
-        if verdict == Verdict::Differs || self.backlog != Backlog::Empty {
+        if check.verdict == Verdict::Differs || self.backlog != Backlog::Empty {
             Some(now + unchanged_for.min(SOON))
         } else {
-            (unchanged_for < RECENT).then_some(now + DAILY)
+            // The ERP does not report the deletion of a draft, which can wait until the quarter ends.
+            let books = check.comparison.as_ref().and_then(|comparison| comparison.books.as_ref());
+            let has_draft = books.is_some_and(|books| books.documents.iter().any(|document| !document.posted));
+            (unchanged_for < RECENT || has_draft).then_some(now + DAILY)
         }
     }
 }

@@ -157,6 +157,28 @@ fn a_cancelled_sale_is_not_followed_while_the_customer_has_a_removed_line() {
 }
 
 #[test]
+fn another_issue_hides_only_the_differences_that_it_can_explain() {
+    use order_service::issues::{Issue, IssueCode as C, IssueList, State};
+    let ledger = Ledger { state: OrderState::Confirmed, ..Ledger::new(order(2)) };
+    for (other, state, kinds, is_raised) in [
+        (C::RefundNotSent, State::Open, "net_sale", false),
+        (C::RefundNotSent, State::Closed, "net_sale", true),
+        (C::RefundNotSent, State::Open, "not_stopped", true),
+        (C::PaymentNotSent, State::Open, "shortfall", true),
+        (C::ChangeRejected, State::Open, "shortfall", true),
+        // As version 0.2 has closed it.
+        (C::ShortDelivery, State::Closed, "shortfall", false),
+        (C::ShortDelivery, State::Closed, "shortfall net_sale", true),
+    ] {
+        let found: Vec<_> = kinds.split(' ').map(|kind| json!({"kind": kind, "shop": 2, "erp": 1})).collect();
+        let comparison = read(&json!({"books": {"total": 1, "toInvoice": 1, "reversed": 0}, "differences": found}));
+        let mut issues = IssueList(vec![(Issue::new(other), state)]);
+        differences::review(&mut issues, &comparison, &ledger, Capabilities::ALL, false);
+        assert_eq!(issues.has_open(C::COMPARED), is_raised, "{other}, {state}: {kinds}");
+    }
+}
+
+#[test]
 fn every_state_of_the_shop_has_exactly_one_result() {
     let mut cases = Vec::new();
     for (shop, ours) in pairs(Shop::ALL, Ours::ALL) {

@@ -188,8 +188,9 @@ impl Ledger {
     pub fn compare(&self, sale: &ErpSale<'_>) -> Comparison {
         let mut differences = Vec::new();
         if self.state.is_cancelled() && !sale.is_cancelled {
-            // Every other figure then differs for the same reason.
+            // The goods then differ for the same reason.
             differences.push(Difference::of(DifferenceKind::ActiveSale));
+            differences.extend(self.compare_net_sale(sale));
         } else {
             differences.extend(self.compare_status(sale).map(Difference::of));
             differences.extend(self.has_unsettled_return().then(|| Difference::of(DifferenceKind::UnsettledReturn)));
@@ -214,14 +215,22 @@ impl Ledger {
         }
     }
 
-    /// Compares the order with an ERP that has no sale for it.
+    /// Compares the order with an ERP that has no sale for it. The documents of its `last` known books
+    /// outlive the sale.
     #[must_use]
-    pub fn compare_without_sale(&self) -> Comparison {
-        let is_missing = self.state.is_in_erp() && !self.is_called_off(Decimal::ZERO);
+    pub fn compare_without_sale(&self, last: Option<&Books>) -> Comparison {
+        let books = last.map(|last| Books {
+            total: Decimal::ZERO,
+            to_invoice: Decimal::ZERO,
+            reversed: Decimal::ZERO,
+            documents: last.documents.clone(),
+        });
+        let invoiced = books.as_ref().map_or(Decimal::ZERO, |books| books.net_sale(true));
+        let is_missing = !invoiced.is_zero() || (self.state.is_in_erp() && !self.is_called_off(Decimal::ZERO));
         Comparison {
             shop_net_sale: self.balance().net_sale(),
-            erp_net_sale: Some(Decimal::ZERO),
-            books: None,
+            erp_net_sale: Some(invoiced),
+            books: books.filter(|books| !books.documents.is_empty()),
             lines: Vec::new(),
             payments: Vec::new(),
             differences: Vec::from_iter(is_missing.then(|| Difference::of(DifferenceKind::MissingSale))),

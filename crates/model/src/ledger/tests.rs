@@ -203,7 +203,7 @@ fn the_comparison_reports_what_the_ledger_does_not_explain() {
         ("edit 7 1, ship 7, edit 8 1", [8, 1, 0, 100], "shortfall -1"),
         ("edit 7 1, ship 7, edit 8 1, refund 10", [8, 1, 0, 90], ""),
         ("pay 100, hold", [0, 0, 8, 100], "not_stopped 0"),
-        ("pay 100, cancel", [0, 0, 8, 100], "active_sale 0"),
+        ("pay 100, cancel", [0, 0, 8, 100], "active_sale 0, net_sale 100"),
     ] {
         let ledger = play(steps).unwrap();
         assert_eq!(gaps(&ledger.compare(&sale(&ledger, erp))), expected, "{steps}: {erp:?}");
@@ -226,4 +226,15 @@ fn rounding_and_a_missing_invoice_are_no_difference_but_a_lasting_reversal_is() 
         )));
         assert_eq!(gaps(&ledger.compare(&ErpSale { is_finished, books, ..ErpSale::default() })), expected);
     }
+}
+
+#[test]
+fn deleting_a_cancelled_sale_does_not_settle_its_invoice() {
+    let ledger = play("cancel").unwrap();
+    assert_eq!(gaps(&ledger.compare_without_sale(None)), "");
+    let books =
+        parse(r#"{"total":100,"toInvoice":0,"reversed":0,"documents":[{"kind":"invoice","posted":true,"total":100}]}"#);
+    let first = ledger.compare_without_sale(Some(&books));
+    assert_eq!(gaps(&first), "missing_sale 0");
+    assert_eq!(ledger.compare_without_sale(first.books.as_ref()), first);
 }

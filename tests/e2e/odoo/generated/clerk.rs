@@ -131,7 +131,7 @@ fn mend_shop(shop: &mut Shop, tick: i64, advice: Advice, difference: &Difference
         }
         (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
         (Advice::ShipOrStrike | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
-        (Advice::RefundOrCancelCredit, _) => shop.refund(-gap, None, tick),
+        (Advice::RefundOrCancelCredit | Advice::InvoiceAgainOrRefund, _) => shop.refund(-gap, None, tick),
         _ => {}
     }
 }
@@ -154,6 +154,7 @@ fn mend_odoo(play: &mut Play<'_>, advice: Advice, difference: &Difference) {
         | Advice::AddCredit
         | Advice::CancelCredit
         | Advice::CreditedTwice
+        | Advice::InvoiceAgainOrRefund
         | Advice::RefundOrCancelCredit => play.in_odoo(|sale| sale.book(-cents)),
         Advice::UndoChange => play.in_odoo(|sale| sale.undo_edit(cents)),
         Advice::RestorePayment | Advice::MovePayment => unreachable!("staff leave payments alone"),
