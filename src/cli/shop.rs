@@ -300,7 +300,7 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
     let webhooks = actix_web::rt::System::new().block_on(api.webhooks(&path));
     let webhooks = webhooks.map_err(|error| printable(&error.message))?;
     if webhooks.is_empty() {
-        writeln!(stdout(), "the shop responds, and has no webhook with our URL")?;
+        writeln!(stdout(), "the shop responds, and has no webhook with our URL; 'shop connect' creates them")?;
     }
     for webhook in webhooks {
         writeln!(stdout(), "the webhook for {} is {}", printable(&webhook.topic), printable(&webhook.status))?;

@@ -61,7 +61,7 @@ fn base_url(text: &str) -> Result<String, &'static str> {
 
 pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), CliError> {
     let known = shop::find(db, &args.shop_name.tenant, &args.shop_name.channel)?;
-    let (shop, connector) = prepare(config, db, &registration(args, known))?;
+    let (shop, connector) = prepare(config, db, &registration(args, known.clone()))?;
     check_secret(config, "--secret-env", shop.secret_variable())?;
     let secret = shop.webhook_secret(&config.secrets).ok_or("the shop has no webhook secret")?;
     let path = format!("{}{}", shop::WEBHOOK_PREFIX, shop.path);
@@ -72,11 +72,25 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     let api = ShopApis::new(config).open(&shop)?;
     let shown = |error: ShopError| printable(&error.message);
     let existing = system.block_on(api.webhooks(&path)).map_err(shown)?;
+    if known.is_none() {
+        let others = shop::of_tenant(db, &shop.tenant_id)?;
+        if let Some(channel) = system.block_on(channel_of_same_shop(&*api, &args.url, others)).map_err(shown)? {
+            return Err(
+                format!("this shop has the channel '{channel}'; a second one would import every order twice").into()
+            );
+        }
+    }
+    if let Some(old) = known.and_then(|known| known.url).filter(|old| *old != args.url) {
+        report(format!("{} replaces {old}; another shop needs another --channel", args.url));
+    }
     if args.dry_run {
         for topic in connector.topics() {
             report(format!("webhook {topic}: would be {}", change(&existing, topic, &url).unwrap_or("kept")));
         }
-        report(format!("shop '{}' would be registered and notified of shipments; nothing was changed", shop.channel));
+        report(format!(
+            "shop '{}' would be registered; nothing was changed, and --public-url was not tested",
+            shop.channel
+        ));
         return Ok(());
     }
 
@@ -100,6 +114,20 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     enable_notifications(config, db, args)?;
     report(format!("the shop is connected, and its webhooks go to {url}"));
     Ok(())
+}
+
+/// The channel under which a shop is already connected, by its URL or by a webhook.
+async fn channel_of_same_shop(api: &dyn ShopApi, url: &str, shops: Vec<Shop>) -> Result<Option<String>, ShopError> {
+    for shop in shops {
+        let is_same = match &shop.url {
+            Some(known) if base_url(known) == base_url(url) => true,
+            _ => !api.webhooks(&shop.path).await?.is_empty(),
+        };
+        if is_same {
+            return Ok(Some(shop.channel));
+        }
+    }
+    Ok(None)
 }
 
 /// The options of `shop set`, with a known shop's values for those that are omitted.
@@ -161,13 +189,20 @@ async fn check_url(
         Ok((status, _)) => format!("the response ({status}) is not this service's. Check the URL and the proxy"),
         Err(failure) => format!("{failure}. Start the service, or add --skip-url-check if only the shop can reach it"),
     };
-    Err(printable(&format!("no webhook was changed, because --public-url failed its test: {problem}")).into())
+    Err(printable(&format!(
+        "webhooks and notifications are unchanged, because --public-url failed its test: {problem}"
+    ))
+    .into())
 }
 
 fn enable_notifications(config: &Config, db: &mut Db, args: &Connect) -> Result<(), CliError> {
     let tenant = &args.shop_name.tenant;
     let destination = destination(&args.shop_name)?;
-    let known = connection::find(db, tenant, destination)?.filter(|known| known.kind == args.kind);
+    let known = connection::find(db, tenant, destination)?;
+    if let Some(chosen) = known.as_ref().filter(|known| known.kind != args.kind) {
+        report(format!("shipments are not reported to the shop's API: 'shop notify --kind {}' stays", chosen.kind));
+        return Ok(());
+    }
     let options = match (&args.note, known) {
         (Some(note), _) => json!({ "note": note }).to_string(),
         (None, Some(known)) => known.options,
@@ -179,5 +214,7 @@ fn enable_notifications(config: &Config, db: &mut Db, args: &Connect) -> Result<
         options,
         ..Connection::new(tenant, destination, &args.kind)
     };
-    cli::connection::set(config, db, &wanted)
+    cli::connection::set(config, db, &wanted)?;
+    report("shipments and cancellations are reported to the shop, which mails its customers");
+    Ok(())
 }

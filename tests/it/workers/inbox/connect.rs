@@ -58,6 +58,23 @@ fn connect(world: &World, shop: &Scripted<Webhooks>, options: &[&str]) -> Output
 }
 
 on_either_database! {
+    async fn connect_rejects_a_second_channel_and_leaves_notifications_off(world: World) {
+        world.shop();
+        let shop = Scripted::<Webhooks>::start();
+        let run = || connect(&world, &shop, &["--skip-url-check"]);
+        assert!(run().status.success());
+        let stop = ["shop", "notify", "--tenant", TENANT, "--channel", CHANNEL, "--kind", "none"];
+        assert!(process::run(world.database().url(), &stop, &[]).status.success());
+        assert!(run().status.success());
+        assert_eq!(world.count("connections WHERE kind = 'woocommerce'"), 0);
+
+        for change in ["channel = 'first'", "url = NULL"] {
+            world.database().execute(&format!("UPDATE shops SET {change}"));
+            assert!(String::from_utf8_lossy(&run().stderr).contains("has the channel 'first'"), "{change}");
+            assert_eq!(world.count("shops"), 1);
+        }
+    }
+
     async fn connect_creates_and_repairs_only_our_webhooks(world: World) {
         world.shop();
         world.restart(&[KEY]).await;
