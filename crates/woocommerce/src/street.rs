@@ -66,12 +66,9 @@ pub(super) fn lines(order: &Json, role: Role, settings: &Settings) -> Vec<String
         return lines;
     }
     let Fields { number, suffix, details } = Fields::of_address(order, role, settings);
-    let has = |lines: &[String], part: &str| lines.iter().any(|line| begins_or_ends_with(line, part));
     let house: Vec<String> = number.into_iter().chain(suffix).collect();
-    if !has(&lines, &house.concat()) {
-        let missing: Vec<String> = house.into_iter().filter(|part| !has(&lines, part)).collect();
-        lines[0] = [&lines[..1], &missing[..]].concat().join(" ");
-    }
+    let present = (1..=house.len()).rfind(|count| has_house(&lines, &house[..*count].concat())).unwrap_or(0);
+    lines[0] = [&lines[..1], &house[present..]].concat().join(" ");
     let details: Vec<String> = details.into_iter().filter(|detail| !lines.contains(detail)).collect();
     if !details.is_empty() {
         lines.push(details.join(", "));
@@ -140,17 +137,18 @@ fn split_key(key: &str) -> (Option<Role>, String) {
     (role, rest.rsplit('/').next().unwrap_or(rest).to_owned())
 }
 
-/// Whether the first or the last words of a line are `part`, ignoring case and punctuation.
-fn begins_or_ends_with(line: &str, part: &str) -> bool {
+/// Whether the street ends with this house, or the second line is nothing else. In doubt it is
+/// repeated: a parcel with a doubled number arrives.
+fn has_house(lines: &[String], house: &str) -> bool {
     const MAX_WORDS: usize = 4;
     let words = |text: &str| -> Vec<String> {
         let words = text.split(|character: char| !character.is_alphanumeric());
         words.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
     };
-    let line = words(line);
-    let part = words(part).concat();
-    (1..=line.len().min(MAX_WORDS))
-        .any(|count| line[..count].concat() == part || line[line.len() - count..].concat() == part)
+    let street = words(&lines[0]);
+    let house = words(house).concat();
+    let ends_street = (1..=street.len().min(MAX_WORDS)).any(|count| street[street.len() - count..].concat() == house);
+    ends_street || lines.get(1).is_some_and(|line| words(line).concat() == house)
 }
 
 #[cfg(test)]
@@ -170,17 +168,20 @@ mod tests {
             ("Elm St", with_suffix.clone(), "Elm St 7 a"),
             ("Elm St 7", with_suffix.clone(), "Elm St 7 a"),
             ("Elm St 7-A", with_suffix.clone(), "Elm St 7-A"),
-            ("7a Elm St", with_suffix, "7a Elm St"),
+            ("7 de Mayo", with_suffix.clone(), "7 de Mayo 7 a"),
+            ("Elm St|7a", with_suffix.clone(), "Elm St|7a"),
+            ("Elm St|7. OG, Block A", with_suffix, "Elm St 7 a|7. OG, Block A"),
             ("Route 17", json!({"_shipping_number": "7"}), "Route 17 7"),
             ("Elm St", json!({"_billing_number": "7", "number": "8"}), "Elm St"),
             ("Home St", json!({"_billing_number": "7", "gate": "B"}), "Home St 7|B"),
             ("Home St", json!({"_billing_number": "7", "_shipping_number": "8"}), "Home St 8"),
             ("", json!({"_shipping_number": "7"}), ""),
         ] {
+            let (first, second) = street.split_once('|').unwrap_or((street, ""));
+            let shipping = json!({"address_1": first, "address_2": second});
             let entries = fields.as_object().unwrap().iter();
             let meta: Value = entries.map(|(key, value)| json!({"key": key, "value": value})).collect();
-            let order =
-                json!({"billing": {"address_1": "Home St"}, "shipping": {"address_1": street}, "meta_data": meta});
+            let order = json!({"billing": {"address_1": "Home St"}, "shipping": shipping, "meta_data": meta});
             let order = model::json::parse(order.to_string().as_bytes()).unwrap();
             assert_eq!(lines(&order, Role::Shipping, &settings).join("|"), expected, "{fields}");
         }

@@ -22,27 +22,62 @@ impl Plan<'_> {
     }
 
     /// The shop's order without the variant ids and checkout fields that were not read when ours
-    /// was imported. An address that the shop has changed is read in full.
+    /// was imported. An address that the shop has changed is read in full, except for a house
+    /// number that the change has made obsolete.
     pub(super) fn as_first_read(&self, ours: &OurOrder, baseline: Option<&Order>, wanted: &Order) -> Order {
         let mut order = wanted.clone();
-        if self.facts.shop.reading_changed_at.is_none_or(|at| at < ours.created_at) {
-            return order;
-        }
+        let is_earlier = self.facts.shop.reading_changed_at.is_some_and(|at| ours.created_at <= at);
         let ours = &ours.ledger.order;
         for line in &mut order.items {
             let known = line.line_id.as_ref().and_then(|id| ours.line(id));
-            if known.is_some_and(|known| known.variant_id.is_none() && known.name == line.name) {
+            if is_earlier && known.is_some_and(|known| known.variant_id.is_none() && known.name == line.name) {
                 line.variant_id = None;
             }
         }
         let choose = |of: fn(&Order) -> &Option<Address>, lines: &[String]| {
-            let standard = of(wanted).clone().map(|address| Address { lines: lines.to_vec(), ..address });
-            let is_unchanged = standard == *of(ours) && baseline.is_none_or(|baseline| of(baseline) == of(wanted));
-            if is_unchanged { standard } else { of(wanted).clone() }
+            let mut new = of(wanted).clone()?;
+            let Some(ours) = of(ours) else { return Some(new) };
+            let is_unchanged = baseline.is_none_or(|baseline| of(baseline) == of(wanted));
+            if is_earlier && is_unchanged && only_adds_fields(ours, &new, lines) {
+                return Some(ours.clone());
+            }
+            let old = baseline.and_then(|baseline| of(baseline).as_ref()).unwrap_or(&new);
+            if has_obsolete_number(street(&ours.lines), street(&old.lines), street(&new.lines), street(lines)) {
+                new.lines[0] = street(lines).to_owned();
+            }
+            Some(new)
         };
         let standard_lines = &self.facts.current.standard_lines;
         order.billing_address = choose(|order| &order.billing_address, &standard_lines.billing);
         order.shipping_address = choose(|order| &order.shipping_address, &standard_lines.shipping);
         order
+    }
+}
+
+fn street(lines: &[String]) -> &str {
+    lines.first().map_or("", String::as_str)
+}
+
+/// Whether `new` is our address with more checkout fields. `standard` are its lines without any.
+fn only_adds_fields(ours: &Address, new: &Address, standard: &[String]) -> bool {
+    let is_within = |some: &[String], all: &[String]| words(some).all(|word| words(all).any(|other| other == word));
+    let has_same_rest = *ours == Address { lines: ours.lines.clone(), ..new.clone() };
+    has_same_rest && is_within(standard, &ours.lines) && is_within(&ours.lines, &new.lines)
+}
+
+fn words(lines: &[String]) -> impl Iterator<Item = &str> {
+    lines.iter().flat_map(|line| line.split([' ', ','])).filter(|word| !word.is_empty())
+}
+
+/// Whether staff have typed a house number into the street, and left the checkout field, which the
+/// shop may hide from them. `old` and `new` are the shop's streets with that field, and `typed` is
+/// the new one without it.
+fn has_obsolete_number(ours: &str, old: &str, new: &str, typed: &str) -> bool {
+    let numbers = |street: &str| street.split(' ').filter(|word| word.contains(char::is_numeric)).count();
+    let Some(field) = new.strip_prefix(typed).filter(|field| !field.is_empty()) else { return false };
+    match ours.strip_suffix(field) {
+        Some(our_street) => numbers(typed) > numbers(our_street),
+        // The field was left out before.
+        None => numbers(typed) > 0 && old.strip_suffix(field) == Some(ours),
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{codes, orders, text};
+use super::{codes, expire, orders, text};
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{World, on_either_database};
 
@@ -31,6 +31,34 @@ async fn only_order(world: &World) -> Value {
 }
 
 on_either_database! {
+    async fn an_address_follows_edits_but_neither_new_settings_nor_an_obsolete_number(world: World) {
+        let shop = Woo::connect(&world);
+        let mut order = Capture::read("01b").json();
+        let mut day = 18;
+        let mut save = async |street: &str, number: u32| {
+            day += 1;
+            order["date_modified_gmt"] = json!(format!("2026-12-{day}T10:00:00"));
+            order["shipping"] = json!({"address_1": street, "country": "SK"});
+            order["meta_data"] = json!([{"key": "_shipping_number", "value": number}, {"key": "gate", "value": "B"}]);
+            shop.send_order(&order).await;
+            only_order(&world).await["shippingAddress"]["lines"].clone()
+        };
+        for (street, number, expected) in [
+            ("Elm St", 7, "Elm St 7"),
+            ("Oak St", 7, "Oak St 7"),
+            ("New St 5", 7, "New St 5"),
+            ("New St 5", 7, "New St 5"),
+            ("New St 6", 7, "New St 6"),
+            ("Route 66", 8, "Route 66 8"),
+        ] {
+            assert_eq!(save(street, number).await, json!([expected]));
+        }
+        Woo::set_by_cli(&world, &["--settings", r#"{"addressDetails":["gate"]}"#], &[]);
+        expire(&world);
+        assert_eq!(save("Route 66", 8).await, json!(["Route 66 8"]));
+        assert_eq!(save("Route 66", 9).await, json!(["Route 66 9", "B"]));
+    }
+
     async fn a_variation_is_mapped_by_its_id_before_its_sku(world: World) {
         let settings = json!({"since": "2026-12-17", "skus": {"SHIRT": "SHIRT-XL", "#231": "SHIRT-XXL"}});
         let shop = Woo::with_settings(&world, &settings.to_string());
