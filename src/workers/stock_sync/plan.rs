@@ -48,6 +48,8 @@ pub enum Unknown {
     AmbiguousInErp,
     /// Several products in the shop have its SKU, and each would sell the whole quantity.
     AmbiguousInShop,
+    /// Its translations have different quantities, so they do not share one stock.
+    TranslationsDiffer,
     /// Its variations have other SKUs, but share its quantity.
     Shared,
 }
@@ -62,6 +64,7 @@ impl Unknown {
             Unknown::Untracked => "the ERP does not track it",
             Unknown::AmbiguousInErp => "several products in the ERP",
             Unknown::AmbiguousInShop => "several products in the shop",
+            Unknown::TranslationsDiffer => "its translations have different quantities",
             Unknown::Shared => "variations with other SKUs share its stock",
         }
     }
@@ -130,6 +133,9 @@ fn quantities(
         Figure::Untracked => Err(Unknown::Untracked),
         Figure::Ambiguous => Err(Unknown::AmbiguousInErp),
         Figure::Quantity(_) if !is_one_product(&managed[sku]) => Err(Unknown::AmbiguousInShop),
+        Figure::Quantity(_) if managed[sku].iter().any(|other| other.stock != product.stock) => {
+            Err(Unknown::TranslationsDiffer)
+        }
         Figure::Quantity(available) => Ok((in_shop, *available)),
     }
 }

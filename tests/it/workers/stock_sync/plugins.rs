@@ -53,7 +53,10 @@ on_either_database! {
         });
         assert_eq!((fixture.round().await, [1, 2].map(|id| fixture.quantity(id))), (None, [5, 0]));
         // This shop has not copied the quantity.
-        assert_eq!((fixture.round().await, [1, 2].map(|id| fixture.quantity(id))), (None, [5, 5]));
+        assert_eq!((fixture.round().await, [1, 2].map(|id| fixture.quantity(id))), (None, [5, 0]));
+        assert_eq!(fixture.issues(), ["stock_unknown"]);
+        fixture.store.with(|store| store.set(2, 5));
+        assert_eq!((fixture.round().await, fixture.store.requests(WRITE)), (None, 1));
         assert!(fixture.issues().is_empty());
     }
 
