@@ -52,6 +52,10 @@ impl Form {
         matches!(self.source, Source::Tax(_))
     }
 
+    fn is_variant(&self) -> bool {
+        matches!(self.source, Source::Variant(_))
+    }
+
     fn has_more(candidates: &[Candidate]) -> bool {
         candidates.len() >= MAX_CANDIDATES
     }
