@@ -69,8 +69,7 @@ impl Mapping<'_> {
         let currency = self.currency()?;
         let seen = external_order_number.as_deref().or(external_order_id.as_deref());
         let lines = self.lines()?;
-        // The date in UTC, because the shop's time zone is not stored.
-        let day = placed_at.or(placed).map(|moment| moment.date());
+        let day = placed_at.or(placed).map(|moment| self.options.sales.day(moment));
         Ok(Json::object([
             ("company", value::integer(self.shop.company)),
             ("party", value::integer(buyer.party)),

@@ -24,6 +24,19 @@ fn gateway(tryton: &FakeTryton, options: &str) -> Box<dyn Gateway> {
 }
 
 #[actix_web::test]
+async fn a_sale_and_its_refund_get_their_own_day_in_the_shops_time_zone() {
+    let tryton = FakeTryton::start();
+    let gateway = gateway(&tryton, r#"{"webShop":1,"timeZone":"Pacific/Honolulu"}"#);
+    let order = json!({"customerId": "c", "currency": "EUR", "placedAt": "2026-02-21T08:00:00Z",
+        "items": [{"sku": "ABC", "qty": 1, "unitPrice": "10", "taxes": [{"rate": 0}]}]});
+    gateway.send(&delivery(MessageType::OrderCreated, "web/1", &order)).await.unwrap();
+    let refund = json!({"refundId": "ref_1", "orderId": "ord_1", "amount": "4", "currency": "EUR"});
+    gateway.send(&sales::refund("web/1", &order, &refund)).await.unwrap();
+    let days: Vec<Value> = tryton.sales().iter().map(|sale| sale["sale_date"]["day"].clone()).collect();
+    assert_eq!(days, [20, 1]);
+}
+
+#[actix_web::test]
 async fn responses_are_classified_at_each_step() {
     let asked = ["GET sale.sale", "GET 1", "GET product.product", "GET party.party", "GET currency.currency"];
     let questions = asked.into_iter().flat_map(|question| {

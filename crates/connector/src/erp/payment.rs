@@ -26,7 +26,7 @@ pub struct Booking {
     pub name: String,
     /// The amount, in the order's currency.
     pub amount: Decimal,
-    /// The date in UTC.
+    /// The date in the shop's time zone.
     pub day: NaiveDate,
 }
 
@@ -44,7 +44,7 @@ pub fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failur
         return Ok(if options.payments == Payments::Note { Entry::Note } else { Entry::Nothing });
     };
     let ours = delivery.content.payment_id.as_deref().unwrap_or(&delivery.message_id);
-    let day = paid_at.or(delivery.content.occurred_at).unwrap_or(delivery.now).date();
+    let day = options.day(paid_at.or(delivery.content.occurred_at).unwrap_or(delivery.now));
     Ok(Entry::Booking(Booking {
         journal: i64::from(*journal),
         name: reference.unwrap_or_else(|| ours.to_owned()),

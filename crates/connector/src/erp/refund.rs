@@ -75,7 +75,7 @@ pub fn credited_order(refund: &Refund, earlier: &[Refund], order: &Order) -> Res
         items,
         prices_include_tax: true,
         totals: Some(Totals { gross: Some(refund.amount), net: None, tax: None, rounding: None }),
-        placed_at: refund.refunded_at.or(order.placed_at),
+        placed_at: refund.refunded_at,
         note: Some(note(refund)),
         payment: None,
         ..order.clone()

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use chrono::NaiveDate;
+use chrono_tz::Tz;
 use clap::{Args, ValueEnum};
 use model::order::{LineKind, OrderLine};
+use model::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::mapping::{Mappings, Source};
@@ -26,6 +29,10 @@ pub struct SaleOptions {
     #[arg(long = "journal", value_name = "[CURRENCY:]METHOD=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub journals: Vec<Named>,
+    /// The shop's time zone, such as Europe/Berlin. It decides the date of each booking. Default: UTC.
+    #[arg(long, value_name = "ZONE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
     /// The ERP's unit for a UN/ECE code, such as KGM=2; may be repeated. Default: the product's
     /// unit for pieces; common units are matched automatically.
     #[arg(long = "unit", value_name = "CODE=ID")]
@@ -55,7 +62,22 @@ impl SaleOptions {
         check_names("--unit", &self.units)?;
         check_names("--tax", &self.taxes)?;
         tax::check(&self.taxes)?;
+        if let Some(name) = self.time_zone.as_ref().filter(|name| name.parse::<Tz>().is_err()) {
+            return Err(format!("unknown time zone '{name}'; use a name such as Europe/Berlin"));
+        }
         self.skus.check()
+    }
+
+    /// The shop's time zone.
+    #[must_use]
+    pub fn zone(&self) -> Tz {
+        self.time_zone.as_ref().and_then(|name| name.parse().ok()).unwrap_or(Tz::UTC)
+    }
+
+    /// The shop's date at a moment.
+    #[must_use]
+    pub fn day(&self, moment: Timestamp) -> NaiveDate {
+        moment.and_utc().with_timezone(&self.zone()).date_naive()
     }
 
     /// Overrides these options with a connection's stored [`Mappings`].
