@@ -44,6 +44,13 @@ impl Receipt {
     pub fn already_there(erp_reference: Option<String>) -> Receipt {
         Receipt { erp_reference, before: true, detail: "already exists in the ERP" }
     }
+
+    /// The receipt of a booking, which says so if its period `is_locked`.
+    #[must_use]
+    pub fn in_period(self, is_locked: bool) -> Receipt {
+        let detail = "its date is in a locked period, so the ERP books it in an open one";
+        if is_locked { Receipt { detail, ..self } } else { self }
+    }
 }
 
 /// The five kinds of failure. The relay's retry policy is a table over them.

@@ -38,10 +38,12 @@ mod customer;
 mod delivery;
 mod external_id;
 mod fields;
+mod fiscal_position;
 mod lock;
 mod lookup;
 mod options;
 mod payment;
+mod period;
 mod price;
 mod sale;
 mod setup;
@@ -230,9 +232,11 @@ impl Session<'_> {
             row.extend(line.line_id.as_ref().map(|id| ("order_line/id", self.line_id(reference, id).to_string())));
         }
         let carrier = self.carrier(order).await?;
+        let fiscal_position = self.fiscal_position(order).await?;
         let buyer = self.buyer(order, delivery).await?;
         let mut head = mapping.head(&self.external_id(reference), delivery, &buyer, pricelist);
         head.extend(carrier.map(|id| ("carrier_id/.id", id.to_string())));
+        head.extend(fiscal_position.map(|id| ("fiscal_position_id/.id", id.to_string())));
         // The first line shares the order's row.
         rows[0].splice(0..0, head);
         Ok(rows)

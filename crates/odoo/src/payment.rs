@@ -9,9 +9,16 @@ use serde_json::json;
 
 use super::api::Reply;
 use super::external_id::ExternalId;
+use super::period::Journal;
 use super::{SALE, Session, gone, html, is_transient, linked_id, not_visible, state};
 
 pub(super) const PAYMENT: &str = "account.payment";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Inbound,
+    Outbound,
+}
 
 impl Session<'_> {
     /// Looks up the posted payment or its note.
@@ -39,7 +46,10 @@ impl Session<'_> {
                 {
                     return Err(possible_duplicate());
                 }
-                self.book(&sale, &id, &booking).await
+                let sale_id = value::id(&sale, &["id"]).ok_or_else(gone)?;
+                let is_locked = self.note_locked_period(sale_id, Journal::Payments, "payment", booking.day).await?;
+                let receipt = self.book(&sale, linked_id(&sale, "partner_id"), Direction::Inbound, &id, &booking).await?;
+                Ok(receipt.in_period(is_locked))
             }
             Entry::Note => self.note(self.id_of(&delivery.reference).await?.ok_or_else(gone)?, delivery).await,
             Entry::Nothing => Ok(Receipt::created(None)),
@@ -64,19 +74,19 @@ impl Session<'_> {
     }
 
     /// Creates and posts the payment, skipping the steps that are already done.
-    async fn book(&self, sale: &Json, id: &ExternalId, booking: &Booking) -> Result<Receipt, Failure> {
+    pub(super) async fn book(&self, sale: &Json, partner: Option<i64>, direction: Direction, id: &ExternalId, booking: &Booking) -> Result<Receipt, Failure> {
         let done = |reply| match reply {
             Reply::Done(_) => Ok(Receipt::created(None)),
             Reply::Rejected(text) if is_transient(&text) => Err(super::unavailable(text)),
             Reply::Rejected(text) => Err(not_booked(&text)),
         };
-        let linked = |field| linked_id(sale, field).map(|id| id.to_string()).unwrap_or_default();
+        let cell = |id: Option<i64>| id.map(|id| id.to_string()).unwrap_or_default();
         let row = vec![
             ("id", id.to_string()),
-            ("payment_type", "inbound".to_owned()),
-            ("partner_id/.id", linked("partner_id")),
+            ("payment_type", if direction == Direction::Inbound { "inbound" } else { "outbound" }.to_owned()),
+            ("partner_id/.id", cell(partner)),
             ("journal_id/.id", booking.journal.to_string()),
-            ("currency_id/.id", linked("currency_id")),
+            ("currency_id/.id", cell(linked_id(sale, "currency_id"))),
             ("amount", booking.amount.to_string()),
             ("date", booking.day.to_string()),
             ("memo", memo(sale, &booking.name)),

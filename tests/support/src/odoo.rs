@@ -73,6 +73,8 @@ const COLUMNS: &[&str] = &[
     "move_type",
     "partner_id/.id",
     "currency_id/.id",
+    "fiscal_position_id/.id",
+    "invoice_date",
     "invoice_origin",
     "narration",
     "invoice_line_ids/product_id/.id",

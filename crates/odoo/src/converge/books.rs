@@ -1,5 +1,6 @@
 //! The invoices and credit notes of a sale, whoever has made them.
 
+use chrono::NaiveDate;
 use connector::Failure;
 use connector::erp::value;
 use model::json::Json;
@@ -17,7 +18,7 @@ use crate::{Session, linked_id, state};
 /// The model of invoices and credit notes.
 pub(crate) const DOCUMENT: &str = "account.move";
 
-const FIELDS: &[&str] = &["name", "state", "move_type", "amount_total", "partner_id", "reversed_entry_id"];
+const FIELDS: &[&str] = &["name", "state", "move_type", "amount_total", "partner_id", "reversed_entry_id", "invoice_date", "posted_before"];
 
 const ROW_FIELDS: &[&str] =
     &["move_id", "sale_line_ids", "quantity", "price_unit", "discount", "tax_ids", "price_total"];
@@ -53,6 +54,9 @@ pub(super) struct Document {
     pub(super) number: Option<String>,
     pub(super) kind: Kind,
     pub(super) status: Status,
+    /// Whether it has ever been posted.
+    pub(super) was_posted: bool,
+    pub(super) day: Option<NaiveDate>,
     pub(super) partner: Option<i64>,
     pub(super) total: Decimal,
     pub(super) rows: Vec<DocumentRow>,
@@ -166,6 +170,8 @@ impl Session<'_> {
                 number: number_of(record),
                 status: self.status(goal, record, &kind, name),
                 kind,
+                was_posted: record.get("posted_before") == Some(&Json::Bool(true)),
+                day: record.text("invoice_date").and_then(|day| day.parse().ok()),
                 partner: linked_id(record, "partner_id"),
                 total: figure(record, "amount_total"),
                 rows: rows.iter().filter(|row| linked_id(row, "move_id") == Some(id)).map(document_row).collect(),

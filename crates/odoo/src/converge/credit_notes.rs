@@ -1,6 +1,7 @@
 //! Writes credit notes as drafts, which an accountant posts. External ids make that idempotent, and
 //! a posted document is never touched. A missing accounting right never stops other orders.
 
+use chrono::NaiveDate;
 use connector::erp::{Outgoing, comparison, refund};
 use connector::{Failure, Receipt};
 use model::ledger::RefundEntry;
@@ -18,6 +19,7 @@ use super::snapshot::Sale;
 use super::{Goal, Problems};
 use crate::api::Row;
 use crate::external_id::ExternalId;
+use crate::period::Journal;
 use crate::{Session, accepted, html, imported, linked_id, not_visible, sale};
 
 /// The fields to compare of a credit note.
@@ -132,7 +134,7 @@ impl Session<'_> {
         let id = ExternalId::of(&[self.tenant, "correction", &goal.delivery.reference, &newest]);
         let number = order_number(&goal.order).unwrap_or(sale.name());
         let mut rows = correction.import_rows();
-        rows[0].splice(0..0, head(&id, sale, number, "The order was changed after its invoice."));
+        rows[0].splice(0..0, head(&id, sale, self.message_day(goal), number, "The order was changed after its invoice."));
         accepted(self.api.load(DOCUMENT, &rows).await?, "accept the credit note that corrects the invoice")
     }
 
@@ -149,6 +151,8 @@ impl Session<'_> {
         let earlier: Vec<Refund> = earlier.filter_map(RefundEntry::credit).collect();
         let credit = Refund { amount: missing.amount, items: missing.items.clone(), ..entry.refund.clone() };
         let order = &refund::credited_order(&credit, &earlier, &goal.order)?;
+        let day = self.refund_day(goal, sale, entry);
+        let is_locked = self.note_locked_period(sale.id, Journal::Sales, "credit note", day).await?;
 
         let receipt = if let Some(found) = self.credit_note(entry, order).await? {
             found.receipt
@@ -158,7 +162,7 @@ impl Session<'_> {
             let number = order_number(order).unwrap_or(&credit.order_id);
             let reason = credit.reason.as_deref().unwrap_or_default();
             // The first line shares the credit note's row.
-            rows[0].splice(0..0, head(&self.credit_note_id(entry), sale, number, reason));
+            rows[0].splice(0..0, head(&self.credit_note_id(entry), sale, day, number, reason));
             let reply = self.api.load(DOCUMENT, &rows).await?;
             let found = self.credit_note(entry, order).await;
             imported(goal.delivery, reply, found.map(|found| found.map(|found| found.receipt)))?
@@ -176,7 +180,18 @@ impl Session<'_> {
                 return Err(Failure::Conflict(format!("the ERP's {name} still lacks {remainder} of its total")));
             }
         }
-        Ok(receipt)
+        Ok(receipt.in_period(is_locked))
+    }
+
+    /// The day of a refund. One without a time of its own has that of its first message.
+    pub(super) fn refund_day(&self, goal: &Goal<'_>, sale: &Sale, entry: &RefundEntry) -> NaiveDate {
+        let stated = entry.refund.refunded_at.map(|moment| self.options.sales.day(moment));
+        let of_credit_note = || sale.books.0.iter().find(|note| note.is_of(entry))?.day;
+        stated.or_else(of_credit_note).unwrap_or(self.message_day(goal))
+    }
+
+    fn message_day(&self, goal: &Goal<'_>) -> NaiveDate {
+        self.options.sales.day(goal.delivery.content.occurred_at.unwrap_or(goal.delivery.now))
     }
 
     /// Finds a refund's credit note, and verifies that it matches `order`.
@@ -197,7 +212,7 @@ impl Session<'_> {
 
 /// The header columns of a credit note. It reverses the newest invoice, with which Odoo then
 /// reconciles it.
-fn head(id: &ExternalId, sale: &Sale, order_number: &str, text: &str) -> Row {
+fn head(id: &ExternalId, sale: &Sale, day: NaiveDate, order_number: &str, text: &str) -> Row {
     let cell = |id: Option<i64>| id.map(|id| id.to_string()).unwrap_or_default();
     let invoice = sale.books.invoices().last();
     let partner = invoice.and_then(|invoice| invoice.partner).or(linked_id(&sale.record, "partner_invoice_id"));
@@ -206,6 +221,8 @@ fn head(id: &ExternalId, sale: &Sale, order_number: &str, text: &str) -> Row {
         ("move_type", "out_refund".to_owned()),
         ("partner_id/.id", cell(partner)),
         ("currency_id/.id", cell(linked_id(&sale.record, "currency_id"))),
+        ("fiscal_position_id/.id", cell(linked_id(&sale.record, "fiscal_position_id"))),
+        ("invoice_date", day.to_string()),
         ("invoice_origin", sale.name().to_owned()),
         ("ref", order_number.to_owned()),
         ("reversed_entry_id/.id", cell(invoice.map(|invoice| invoice.id))),

@@ -81,6 +81,10 @@ impl Session<'_> {
                 ));
             }
         }
+        // Odoo chooses the fiscal position anew with every address.
+        if let Some(id) = self.fiscal_position(&goal.order).await? {
+            values["fiscal_position_id"] = id.into();
+        }
         // Odoo would give a quotation the customer's price list, and with it another currency.
         if is_draft(&sale.record) {
             values["pricelist_id"] = link(linked_id(&sale.record, "pricelist_id"));

@@ -16,7 +16,7 @@ use crate::{SALE, SALE_LINE, Session, gone, linked_id, linked_name, sale, state}
 
 pub(super) const MOVE: &str = "stock.move";
 
-const SALE_FIELDS: &[&str] = &["invoice_ids", "partner_id", "partner_invoice_id", "pricelist_id"];
+const SALE_FIELDS: &[&str] = &["invoice_ids", "partner_id", "partner_invoice_id", "pricelist_id", "fiscal_position_id"];
 
 const LINE_FIELDS: &[&str] = &[
     "name",
