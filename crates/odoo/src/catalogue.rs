@@ -22,15 +22,18 @@ use super::{Session, decimal, linked_id, linked_name};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Product {
     pub(super) id: i64,
+    /// As Odoo shows it: `[code] name`.
+    pub(super) name: String,
     /// The id and name of its sales unit.
     pub(super) unit: (i64, String),
 }
 
 impl Product {
-    /// Takes the unit from a many2one field of `record`.
+    /// `record` is the product or a sale's line, with the unit in a many2one field.
     pub(super) fn new(id: i64, record: &Json, unit_field: &str) -> Product {
         let unit = linked_id(record, unit_field).zip(linked_name(record, unit_field));
-        Product { id, unit: unit.map(|(id, name)| (id, name.to_owned())).unwrap_or_default() }
+        let name = linked_name(record, "product_id").or(record.text("display_name")).unwrap_or_default().to_owned();
+        Product { id, name, unit: unit.map(|(id, name)| (id, name.to_owned())).unwrap_or_default() }
     }
 }
 
@@ -104,7 +107,7 @@ pub(super) async fn products(
     let mut codes: BTreeSet<&str> = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).collect();
     codes.extend(options.bundle_sku.as_deref());
     let rows =
-        api.search("product.product", json!([["default_code", "in", codes]]), &["default_code", "uom_id"]).await?;
+        api.search("product.product", json!([["default_code", "in", codes]]), &["default_code", "display_name", "uom_id"]).await?;
     let mut products = HashMap::<String, Vec<Product>>::new();
     for row in &rows {
         if let (Some(code), Some(id)) = (row.text("default_code"), value::id(row, &["id"])) {

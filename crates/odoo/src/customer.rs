@@ -16,12 +16,14 @@ use super::api::{Reply, Row};
 use super::external_id::ExternalId;
 use super::lookup::{ids, is_named};
 use super::options::EmailMatch;
-use super::{Session, html, is_transient, rejected_if_final};
+use super::{Session, html, is_transient, linked_id, rejected_if_final};
 
 const MODEL: &str = "res.partner";
 
 /// The fields that decide whether a contact is an order's address.
 const FIELDS: &[&str] = &["name", "street", "street2", "zip", "city", "country_code", "email", "phone"];
+
+const STATE: &str = "state_id/.id";
 
 /// After this many counted attempts (a few minutes by default), a crash is blamed on the VAT
 /// number.
@@ -46,23 +48,26 @@ impl Session<'_> {
         let billing = order.billing_address.as_ref();
         let shipping = order.shipping_address.as_ref();
         let own_id = self.customer_id(order, &delivery.reference);
-        let (customer, is_ours) = match self.find_customer(order, &own_id).await? {
-            Some(found) => found,
-            None => (self.load_contact(contact(order, &own_id, billing.or(shipping)), delivery).await?, true),
-        };
+        let (customer, is_ours) = if let Some(found) = self.find_customer(order, &own_id).await? { found } else {
+                let mut row = contact(order, &own_id, billing.or(shipping));
+                if let Some(address) = billing.or(shipping) {
+                    row = self.with_state(row, address).await?;
+                }
+                row.extend(self.language(order).await?.map(|code| ("lang", code)));
+                (self.load_contact(row, delivery).await?, true)
+};
         let Some((billing, shipping)) = billing.or(shipping).zip(shipping.or(billing)) else {
             return Ok(Buyer { customer, invoice: None, delivery: None });
         };
-        let known = self.api.search(MODEL, json!([["id", "child_of", customer]]), FIELDS).await?;
+        let known = self.api.search(MODEL, json!([["id", "child_of", customer]]), &[FIELDS, &["state_id"]].concat()).await?;
         let family = Family { customer, known: &known, order };
         // An invoice or delivery contact would become the default for the staff's own sales.
         let kind = |kind| if is_ours { kind } else { "other" };
-        let (billing, shipping) = (family.columns(billing), family.columns(shipping));
-        let invoice = self.address(&family, &billing, kind("invoice"), delivery).await?;
-        let ship_to = if shipping == billing {
+        let invoice = self.address(&family, billing, kind("invoice"), delivery).await?;
+        let ship_to = if family.columns(shipping) == family.columns(billing) {
             invoice
         } else {
-            self.address(&family, &shipping, kind("delivery"), delivery).await?
+            self.address(&family, shipping, kind("delivery"), delivery).await?
         };
         Ok(Buyer { customer, invoice: Some(invoice), delivery: Some(ship_to) })
     }
@@ -120,19 +125,23 @@ impl Session<'_> {
         Ok(accepted.min_by_key(|id| (!is_named(&names, *id, own_id), *id)).map(|id| (id, is_ours(id))))
     }
 
-    /// The contact that has these columns, which is created if the customer has none.
+    /// The contact that has this address, which is created if the customer has none.
     async fn address(
         &self,
         family: &Family<'_>,
-        columns: &Row,
+        address: &Address,
         kind: &str,
         delivery: &Outgoing,
     ) -> Result<i64, Failure> {
-        if let Some(id) = family.find(columns) {
+        // Version 0.2 had no states. Its contacts, and every external id, have the region as a street line.
+        let plain = family.columns(address);
+        let mut columns = self.with_state(plain.clone(), address).await?;
+        if let Some(id) = family.find(&columns).or_else(|| family.find(&plain)) {
             return Ok(id);
         }
+        columns.extend(self.language(family.order).await?.map(|code| ("lang", code)));
         let parent = family.customer.to_string();
-        let content = digest(columns.iter().flat_map(|(name, text)| [*name, text]));
+        let content = digest(plain.iter().flat_map(|(name, text)| [*name, text]));
         let load = async |id: ExternalId| {
             let head = [("id", id.to_string()), ("parent_id/.id", parent.clone()), ("type", kind.to_owned())];
             self.load_contact(head.into_iter().chain(columns.iter().cloned()).collect(), delivery).await
@@ -143,6 +152,17 @@ impl Session<'_> {
         }
         // Staff have edited that contact, so it no longer is the order's address.
         load(ExternalId::of(&[self.tenant, "address", &parent, &content, &delivery.reference])).await
+    }
+
+    /// Moves the region from a contact's street lines to its state, if Odoo has that state.
+    async fn with_state(&self, mut row: Row, address: &Address) -> Result<Row, Failure> {
+        if let Some(state) = self.state_of(address).await? {
+            let with_region = cells(address);
+            row.retain(|cell| !with_region.contains(cell));
+            row.extend(cells(&Address { region: None, ..address.clone() }));
+            row.push((STATE, state.to_string()));
+        }
+        Ok(row)
     }
 
     /// Creates a contact unless its external id exists, and returns its id.
@@ -213,7 +233,9 @@ impl Family<'_> {
                 (_, wanted) => stored == wanted,
             }
         };
-        let matching = self.known.iter().filter(|row| FIELDS.iter().all(|field| agrees(row, field)));
+        let state = columns.iter().find(|(name, _)| *name == STATE).and_then(|(_, id)| id.parse().ok());
+        let is_in_state = |row: &Json| state.is_none() || linked_id(row, "state_id") == state;
+        let matching = self.known.iter().filter(|row| is_in_state(row) && FIELDS.iter().all(|field| agrees(row, field)));
         matching.filter_map(|row| value::id(row, &["id"])).min()
     }
 }
@@ -251,7 +273,7 @@ fn digest<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
 
 /// The customer's row. Destructured exhaustively, so that a new field forces a decision here.
 fn contact(order: &Order, id: &ExternalId, address: Option<&Address>) -> Row {
-    // Names are mapped by `text::customer_name`. `guest` and `locale` are not sent.
+    // Names are mapped by `text::customer_name`, and `locale` by `language`. `guest` is not sent.
     let business = order.customer.as_ref().and_then(|customer| {
         let Customer { guest: _, name: _, first_name: _, last_name: _, email: _, phone: _, locale: _, business } =
             customer;
@@ -291,7 +313,7 @@ fn numbers(business: &Business) -> Option<String> {
     (!lines.is_empty()).then(|| html(&lines))
 }
 
-/// The address columns. The region becomes a street line, because Odoo accepts only its own states.
+/// The address columns, with the region as a street line.
 fn cells(address: &Address) -> Row {
     let Address {
         // Mapped by `addressee`.

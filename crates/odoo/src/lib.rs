@@ -39,6 +39,7 @@ mod delivery;
 mod external_id;
 mod fields;
 mod fiscal_position;
+mod locale;
 mod lock;
 mod lookup;
 mod options;

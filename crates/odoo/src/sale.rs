@@ -144,6 +144,8 @@ impl Mapping<'_> {
             Some(Role::Unfit(why)) => return Err(Failure::no_product(line, why.clone())),
             None => self.product(line)?,
         };
+        // On an invoice, Odoo puts its own name of the product above a text that lacks it.
+        let text = if product.name.contains(named) { text.replacen(named, &product.name, 1) } else { text };
         let qty = self.units.quantity(*qty, unit, product).map_err(Failure::Rejected)?;
         let taxes = resolver.map_or(Ok(Vec::new()), |resolver| resolver.of_line(line))?;
         let mut row = vec![

@@ -12,7 +12,7 @@ use crate::catalogue::Product;
 use crate::delivery::PICKING;
 use crate::external_id::ExternalId;
 use crate::lookup::ids;
-use crate::{SALE, SALE_LINE, Session, gone, linked_id, linked_name, sale, state};
+use crate::{SALE, SALE_LINE, Session, gone, linked_id, sale, state};
 
 pub(super) const MOVE: &str = "stock.move";
 
@@ -137,8 +137,6 @@ pub(super) struct SaleLine {
     pub(super) origin: Origin,
     pub(super) text: String,
     pub(super) product: Product,
-    /// Odoo shows a product as `[code] name`.
-    pub(super) product_name: String,
     pub(super) qty: Decimal,
     /// What Odoo invoices of it as things stand: the ordered quantity, or the delivered one.
     pub(super) billable: Decimal,
@@ -150,12 +148,14 @@ pub(super) struct SaleLine {
 }
 
 impl SaleLine {
+    /// The first line of its text, without the product's code.
     pub(super) fn title(&self) -> &str {
-        self.text.lines().next().unwrap_or_default()
+        let first = self.text.lines().next().unwrap_or_default();
+        first.strip_prefix('[').and_then(|rest| rest.split_once("] ")).map_or(first, |(_, name)| name)
     }
 
     pub(super) fn has_code(&self, code: &str) -> bool {
-        self.product_name.starts_with(&format!("[{code}] "))
+        self.product.name.starts_with(&format!("[{code}] "))
     }
 
     /// The returned or dropped goods that Odoo does not charge for, because it invoices by delivery.
@@ -265,7 +265,6 @@ impl Session<'_> {
                 text: row.text("name").unwrap_or_default().to_owned(),
                 // Sections, notes and down payments have no product.
                 product: Product::new(linked_id(row, "product_id")?, row, "product_uom_id"),
-                product_name: linked_name(row, "product_id")?.to_owned(),
                 qty: figure(row, "product_uom_qty"),
                 billable: figure(row, "qty_invoiced") + figure(row, "qty_to_invoice"),
                 price: Price::of(row),
