@@ -146,6 +146,9 @@ impl Session<'_> {
         let mut problems = Problems::default();
         if goal.reopens() {
             self.reopen(&goal, &mut sale).await?;
+        }
+        // A quotation may have been refunded in full until now.
+        if goal.reopens() || !(sale.is_confirmed() || credit_notes::is_void(&goal, &sale)) {
             problems.catch(self.restore_credit_notes(&goal, &mut sale).await)?;
         }
         // Before the goods, so that a new delivery gets the new address.

@@ -4,7 +4,7 @@
 use chrono::NaiveDate;
 use connector::erp::{Outgoing, comparison, refund};
 use connector::{Failure, Receipt};
-use model::ledger::RefundEntry;
+use model::ledger::{RefundEntry, Stop};
 use model::money::exact;
 use model::order::Order;
 use model::refund::Refund;
@@ -49,7 +49,7 @@ impl Session<'_> {
             return Ok(None);
         }
         let sale = self.sale_of(&goal).await?;
-        let note = sale.books.note_of(entry).filter(|note| note.total == entry.credited() && !sale.is_cancelled());
+        let note = sale.books.note_of(entry).filter(|note| note.total == entry.credited() && !is_void(&goal, &sale));
         Ok(note.map(|note| Receipt::already_there(note.number.clone())))
     }
 
@@ -74,14 +74,14 @@ impl Session<'_> {
         }
         // After their replacements: only an outdated draft tells a retry that one is due.
         self.cancel_drafts(sale, |note| note.status == Status::Outdated).await?;
-        if sale.is_cancelled() {
+        if is_void(goal, sale) {
             self.cancel_credit_notes(goal.delivery).await?;
         }
         Ok(receipt)
     }
 
-    /// Cancels our drafts for a cancelled sale that has no invoice to credit. They are kept, in
-    /// case it is reopened.
+    /// Cancels our drafts for a [void](is_void) sale that has no invoice to credit. They are kept, in
+    /// case it is revived.
     pub(crate) async fn cancel_credit_notes(&self, delivery: &Outgoing) -> Result<(), Failure> {
         let sale = self.sale_of(&Goal::of(delivery)?).await?;
         if sale.books.invoices().next().is_some() {
@@ -208,6 +208,11 @@ impl Session<'_> {
             comparison::rounding(&sale::totals(&note, "invoice_line_ids", order), order).map_err(differs)?;
         Ok(Some(Found { id, receipt: Receipt::already_there(number_of(&note)), remainder }))
     }
+}
+
+/// Whether the sale is not going to be invoiced: it is cancelled, or a quotation that is refunded in full.
+pub(super) fn is_void(goal: &Goal<'_>, sale: &Sale) -> bool {
+    sale.is_cancelled() || (!sale.is_confirmed() && goal.ledger.stop() == Some(Stop::Refunded))
 }
 
 /// The header columns of a credit note. It reverses the newest invoice, with which Odoo then
