@@ -4,8 +4,9 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
+use order_service::connectors::settlement;
 use order_service::id::TenantId;
-use order_service::store::connection::Destination;
+use order_service::store::connection::{Destination, find};
 use order_service::workers::erp_sync::ErpPoller;
 
 use super::reconcile::{self, Reconcile};
@@ -45,7 +46,10 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     let mut db = open_existing(config)?;
     match command {
         Command::Set(Set { tenant, erp }) => {
-            connection::set(config, &mut db, &erp.connection(&tenant)?)?;
+            let mut wanted = erp.connection(&tenant)?;
+            let previous = find(&mut db, &tenant, Destination::Erp)?.map(|previous| previous.options);
+            wanted.options = settlement::with_start(wanted.options, &previous.unwrap_or_default(), db.now()?);
+            connection::set(config, &mut db, &wanted)?;
             ErpPoller::renew_key(&mut db, &tenant)?;
         }
         Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Erp)?,

@@ -37,7 +37,7 @@ pub struct Service {
     erps: Arc<ErpCache>,
     gate: Gate,
     wait_limit: Duration,
-    retention: Retention,
+    pub(crate) retention: Retention,
 }
 
 /// The payload and options of a command, independent of how it arrived.

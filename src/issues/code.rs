@@ -109,6 +109,8 @@ text_enum! {
         NetSaleDiffers = "net_sale_differs",
         /// A payment that the service has booked was changed in the ERP.
         PaymentDiffers = "payment_differs",
+        /// Automatic invoicing has left an invoice or a credit note to staff.
+        InvoicingIncomplete = "invoicing_incomplete",
         /// A parcel or its tracking number could not be recorded.
         ParcelNotRecorded = "parcel_not_recorded",
         /// The stock sync has no figure for products whose stock the shop manages.
@@ -177,7 +179,7 @@ impl IssueCode {
     #[must_use]
     pub fn follows_figures(self) -> bool {
         use IssueCode as C;
-        matches!(self, C::PaidNotRefunded | C::PaymentDue | C::GoodsStopped | C::GoodsReturned)
+        matches!(self, C::PaidNotRefunded | C::PaymentDue | C::GoodsStopped | C::GoodsReturned | C::InvoicingIncomplete)
             || IssueCode::COMPARED.contains(&self)
     }
 
@@ -506,6 +508,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::ExcessDelivery => ("The ERP delivers {value} more than the customer is to get.", ""),
         C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
         C::PaymentDiffers => ("A payment in the ERP differs from the order.", ""),
+        C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
         C::SaleMissing => (
             "The ERP does not show a sale for this order. It was deleted, or lost in a restore.",
             "If it has yet to ship, have an administrator export it again, or cancel it. If it is cancelled, reverse \

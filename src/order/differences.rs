@@ -60,10 +60,16 @@ pub fn review(
         decision::on_amended(issues);
     }
     let raised = issues_of(comparison, ledger);
+    // The credit note of the refund that is due takes a cancelled order's invoice back.
+    let awaits_refund = ledger.state.is_cancelled()
+        && issues.has_open(&[IssueCode::PaidNotRefunded])
+        && raised.iter().any(|issue| issue.code == IssueCode::NetSaleDiffers);
     for &code in IssueCode::COMPARED {
         let is_cause = |(cause, state): &(Issue, State)| *state == State::Open && explains(cause, code);
         let is_of_money = matches!(code, IssueCode::NetSaleDiffers | IssueCode::PaymentDiffers);
-        let has_cause = (has_books && issues.0.iter().any(is_cause)) || (has_dead_letter && is_of_money);
+        let has_cause = (has_books && issues.0.iter().any(is_cause))
+            || (has_dead_letter && is_of_money)
+            || (awaits_refund && code == IssueCode::NetSaleDiffers);
         let is_closed_by_0_2 = |(issue, state): &(Issue, State)| {
             issue.code == code && *state == State::Closed && !issue.subject.starts_with(FIGURES)
         };
@@ -76,7 +82,9 @@ pub fn review(
     }
     decision::review(issues, ledger, erp);
 
-    if [IssueCode::COMPARED, CAUSES, &[IssueCode::GoodsReturned]].iter().any(|codes| issues.has_open(codes)) {
+    if awaits_refund
+        || [IssueCode::COMPARED, CAUSES, &[IssueCode::GoodsReturned]].iter().any(|codes| issues.has_open(codes))
+    {
         Verdict::Differs
     } else if has_dead_letter {
         Verdict::NotChecked

@@ -226,11 +226,21 @@ pub fn new_operation_id() -> String {
 /// Inserts an operation that no client submitted. It gets a claim like any other, so that retention
 /// deletes it.
 pub fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &OrderId, who: &str) -> Result<(), DbError> {
-    const COMMAND: &str = "orders.repeat";
+    begin_command(db, cause, "orders.repeat", order_id, who)
+}
+
+/// Like [`begin_operation`], under the name of a command.
+pub fn begin_command(
+    db: &mut Db,
+    cause: Cause<'_>,
+    command: &str,
+    order_id: &OrderId,
+    who: &str,
+) -> Result<(), DbError> {
     let claim = (
         claims::tenant_id.eq(cause.tenant_id),
         claims::client_id.eq(who),
-        claims::command.eq(COMMAND),
+        claims::command.eq(command),
         claims::idempotency_key.eq(cause.operation_id),
         claims::fingerprint.eq(""),
         claims::operation_id.eq(cause.operation_id),
@@ -241,7 +251,7 @@ pub fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &OrderId, who: &
         operations::tenant_id.eq(cause.tenant_id),
         operations::operation_id.eq(cause.operation_id),
         operations::client_id.eq(who),
-        operations::command.eq(COMMAND),
+        operations::command.eq(command),
         operations::idempotency_key.eq(cause.operation_id),
         operations::status.eq("processing"),
         operations::order_id.eq(order_id),

@@ -8,6 +8,7 @@ pub mod history;
 pub mod ledger;
 pub mod lifecycle;
 pub mod rejected;
+pub mod settlement;
 pub(crate) mod transition;
 mod update;
 pub mod verdicts;

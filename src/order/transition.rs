@@ -109,6 +109,7 @@ fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
                     MessageType::PaymentReceived
                     | MessageType::RefundCreated
                     | MessageType::RefundWithdrawn
+                    | MessageType::OrderSettled
                     | MessageType::OrderReopened,
                 ) => Code::Abandoned,
                 // An ERP rejects a cancellation when it is too late.

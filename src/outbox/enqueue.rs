@@ -51,7 +51,7 @@ pub fn enqueue_notice(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: N
     let is_wanted = matches!(notice, Notice::OrderReopened { .. }) || goes_to_erp(db, cause, order)?;
     if is_wanted {
         let message_type = notice.message_type();
-        let to = if message_type.is_refund() { Destination::Refunds } else { Destination::Erp };
+        let to = if message_type.is_accounting() { Destination::Refunds } else { Destination::Erp };
         append(db, cause, Kind::Erp(message_type), to, Subject::next_of(order), &notice.fields())?;
     }
     Ok(is_wanted)

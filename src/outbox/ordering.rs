@@ -78,7 +78,7 @@ fn open_messages(
     order_ids: &[&OrderId],
 ) -> Result<Vec<OpenMessage>, DbError> {
     let open = State::open();
-    let found: Vec<OpenMessage> = on_db!(db, conn => Unprepared(outbox::table
+    let mut found: Vec<OpenMessage> = on_db!(db, conn => Unprepared(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
         .filter(outbox::state.eq_any(open))
@@ -86,7 +86,14 @@ fn open_messages(
         .order((outbox::order_id, outbox::position, outbox::message_id))
         .select(OpenMessage::as_select()))
         .load(conn))?;
-    Ok(found.into_iter().filter(|message| !message.is_rejected_money()).collect())
+    found.retain(|message| !message.is_rejected_money());
+    // A settlement that keeps failing must not hold up a refund, which may stop goods.
+    for order in found.chunk_by_mut(|one, other| one.order_id == other.order_id) {
+        order.sort_by_key(|message| {
+            message.kind == MessageType::OrderSettled.as_str() && message.state != State::Leased
+        });
+    }
+    Ok(found)
 }
 
 fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {

@@ -246,7 +246,8 @@ impl ErpPoller {
             return Ok(());
         }
         let connection = erp.clone();
-        let store = move |db: &mut Db| ours.store(db, &connection, raised, comparison);
+        let retention = self.service.retention;
+        let store = move |db: &mut Db| ours.store(db, &connection, raised, comparison, retention);
         self.pools.writes.run(store).await.map_err(|error| error.problem(""))
     }
 

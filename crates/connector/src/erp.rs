@@ -27,6 +27,7 @@ pub mod price;
 pub mod refund;
 pub mod sale_options;
 pub mod sandbox;
+pub mod settlement;
 mod signature;
 pub mod tax;
 pub mod text;
@@ -223,6 +224,8 @@ model::token_enum! {
         RefundCreated = "refund.created",
         /// The shop deleted a refund.
         RefundWithdrawn = "refund.withdrawn",
+        /// What is missing in the order's books is to be booked: see [`settlement`].
+        OrderSettled = "order.settled",
     }
 }
 
@@ -233,16 +236,28 @@ impl MessageType {
         matches!(self, MessageType::OrderCreated | MessageType::OrderReplaced)
     }
 
-    /// Whether the message is about a refund, which has a queue of its own.
+    /// Whether the message is about a refund.
     #[must_use]
     pub fn is_refund(self) -> bool {
         matches!(self, MessageType::RefundCreated | MessageType::RefundWithdrawn)
     }
 
-    /// Whether only ERPs with a [capability](Capabilities) get the message.
+    /// Whether the message goes into the queue of refunds, where it holds up no order.
+    #[must_use]
+    pub fn is_accounting(self) -> bool {
+        self.is_refund() || self == MessageType::OrderSettled
+    }
+
+    /// Whether only ERPs with a [capability](Capabilities) or an option for it get the message.
     #[must_use]
     pub fn needs_capability(self) -> bool {
-        matches!(self, MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn)
+        matches!(
+            self,
+            MessageType::OrderReopened
+                | MessageType::OrderAmended
+                | MessageType::RefundWithdrawn
+                | MessageType::OrderSettled
+        )
     }
 }
 

@@ -1,5 +1,6 @@
 //! Cancelling a sales order.
 
+use connector::erp::settlement::InvoiceWhen;
 use connector::erp::{Outgoing, value};
 use connector::{Failure, Receipt};
 use model::json::Json;
@@ -83,6 +84,10 @@ impl Session<'_> {
     async fn too_late(&self, sale: &Json) -> Result<Option<&'static str>, Failure> {
         if is_shipped(sale) {
             return Ok(Some(SHIPPED));
+        }
+        // Every paid order then has an invoice, which the credit note of its refund takes back.
+        if self.options.bookkeeping.invoice == Some(InvoiceWhen::Paid) {
+            return Ok(None);
         }
         let all: Vec<i64> = value::records(sale, "invoice_ids").iter().filter_map(|id| value::id(id, &[])).collect();
         let is_invoiced = if all.is_empty() {

@@ -106,8 +106,9 @@ pub(super) async fn products(
 ) -> Result<HashMap<String, Vec<Product>>, Failure> {
     let mut codes: BTreeSet<&str> = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).collect();
     codes.extend(options.bundle_sku.as_deref());
-    let rows =
-        api.search("product.product", json!([["default_code", "in", codes]]), &["default_code", "display_name", "uom_id"]).await?;
+    let rows = api
+        .search("product.product", json!([["default_code", "in", codes]]), &["default_code", "display_name", "uom_id"])
+        .await?;
     let mut products = HashMap::<String, Vec<Product>>::new();
     for row in &rows {
         if let (Some(code), Some(id)) = (row.text("default_code"), value::id(row, &["id"])) {

@@ -20,8 +20,11 @@ mod correction;
 mod credit_notes;
 mod credits;
 mod details;
+mod invoice;
 mod lines;
+mod payouts;
 mod position;
+mod settle;
 mod snapshot;
 mod stop;
 mod warning;
@@ -160,6 +163,9 @@ impl Session<'_> {
         let credited = self.follow_credits(&goal, &sale, &mut problems).await;
         // A refund keeps its kind of failure, so that the desk can offer a mapping and a retry.
         let receipt = if delivery.message_type.is_refund() { Some(credited?) } else { problems.catch(credited)? };
+        if goal.is(MessageType::RefundWithdrawn) {
+            self.check_payout(&goal, &sale, &mut problems).await?;
+        }
 
         let problem = problems.text();
         // Goods that differ fail no message: the poll reports them, and sees when they are put right.

@@ -48,18 +48,21 @@ impl Session<'_> {
         let billing = order.billing_address.as_ref();
         let shipping = order.shipping_address.as_ref();
         let own_id = self.customer_id(order, &delivery.reference);
-        let (customer, is_ours) = if let Some(found) = self.find_customer(order, &own_id).await? { found } else {
-                let mut row = contact(order, &own_id, billing.or(shipping));
-                if let Some(address) = billing.or(shipping) {
-                    row = self.with_state(row, address).await?;
-                }
-                row.extend(self.language(order).await?.map(|code| ("lang", code)));
-                (self.load_contact(row, delivery).await?, true)
-};
+        let (customer, is_ours) = if let Some(found) = self.find_customer(order, &own_id).await? {
+            found
+        } else {
+            let mut row = contact(order, &own_id, billing.or(shipping));
+            if let Some(address) = billing.or(shipping) {
+                row = self.with_state(row, address).await?;
+            }
+            row.extend(self.language(order).await?.map(|code| ("lang", code)));
+            (self.load_contact(row, delivery).await?, true)
+        };
         let Some((billing, shipping)) = billing.or(shipping).zip(shipping.or(billing)) else {
             return Ok(Buyer { customer, invoice: None, delivery: None });
         };
-        let known = self.api.search(MODEL, json!([["id", "child_of", customer]]), &[FIELDS, &["state_id"]].concat()).await?;
+        let known =
+            self.api.search(MODEL, json!([["id", "child_of", customer]]), &[FIELDS, &["state_id"]].concat()).await?;
         let family = Family { customer, known: &known, order };
         // An invoice or delivery contact would become the default for the staff's own sales.
         let kind = |kind| if is_ours { kind } else { "other" };
@@ -235,7 +238,8 @@ impl Family<'_> {
         };
         let state = columns.iter().find(|(name, _)| *name == STATE).and_then(|(_, id)| id.parse().ok());
         let is_in_state = |row: &Json| state.is_none() || linked_id(row, "state_id") == state;
-        let matching = self.known.iter().filter(|row| is_in_state(row) && FIELDS.iter().all(|field| agrees(row, field)));
+        let matching =
+            self.known.iter().filter(|row| is_in_state(row) && FIELDS.iter().all(|field| agrees(row, field)));
         matching.filter_map(|row| value::id(row, &["id"])).min()
     }
 }

@@ -459,6 +459,7 @@ impl Gateway for Odoo {
             | MessageType::OrderReopened
             | MessageType::OrderAmended
             | MessageType::RefundWithdrawn
+            | MessageType::OrderSettled
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
@@ -491,7 +492,10 @@ impl Gateway for Odoo {
             MessageType::RefundCreated => session.find_refund(delivery).await,
             MessageType::OrderCancelled => session.find_cancel(delivery).await,
             // Sending them again skips the steps that are done.
-            MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
+            MessageType::OrderReopened
+            | MessageType::OrderAmended
+            | MessageType::RefundWithdrawn
+            | MessageType::OrderSettled => Ok(None),
         }
     }
 
@@ -504,6 +508,7 @@ impl Gateway for Odoo {
             | MessageType::OrderAmended
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn => session.converge(delivery).await,
+            MessageType::OrderSettled => session.settle(delivery).await,
             MessageType::PaymentReceived => {
                 // Before the payment, so that finding the payment proves both.
                 session.release_hold(delivery).await?;

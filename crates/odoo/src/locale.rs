@@ -12,7 +12,9 @@ use super::Session;
 impl Session<'_> {
     /// The code of the active language for the order's locale.
     pub(super) async fn language(&self, order: &Order) -> Result<Option<String>, Failure> {
-        let Some(locale) = order.customer.as_ref().and_then(|customer| customer.locale.as_ref()) else { return Ok(None) };
+        let Some(locale) = order.customer.as_ref().and_then(|customer| customer.locale.as_ref()) else {
+            return Ok(None);
+        };
         let active = self.api.search("res.lang", json!([]), &["code"]).await?;
         let codes: Vec<&str> = active.iter().filter_map(|row| row.text("code")).collect();
         Ok(closest(locale, &codes).map(str::to_owned))
@@ -26,7 +28,8 @@ impl Session<'_> {
         let states = self.api.search("res.country.state", domain, &["code", "name"]).await?;
         // Either side may write `DE-BY` for `BY`.
         let key = |text: &str| text.trim_start_matches(&format!("{country}-")).to_lowercase();
-        let is_it = |state: &&Json| ["code", "name"].iter().any(|field| state.text(field).map(key) == Some(key(region)));
+        let is_it =
+            |state: &&Json| ["code", "name"].iter().any(|field| state.text(field).map(key) == Some(key(region)));
         Ok(states.iter().find(is_it).and_then(|state| value::id(state, &["id"])))
     }
 }
@@ -44,7 +47,8 @@ fn closest<'a>(locale: &str, codes: &[&'a str]) -> Option<&'a str> {
 mod tests {
     #[test]
     fn a_locale_gets_the_closest_active_language() {
-        let found = ["de-CH", "de-AT", "en", "fr-FR"].map(|locale| super::closest(locale, &["de_CH", "de_DE", "en_US"]));
+        let found =
+            ["de-CH", "de-AT", "en", "fr-FR"].map(|locale| super::closest(locale, &["de_CH", "de_DE", "en_US"]));
         assert_eq!(found, [Some("de_CH"), Some("de_DE"), Some("en_US"), None]);
     }
 }

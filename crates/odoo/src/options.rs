@@ -3,6 +3,7 @@
 use clap::{Args, ValueEnum};
 use connector::erp::options::{GatewayOptions, Named};
 use connector::erp::sale_options::{SaleOptions, check_names};
+use connector::erp::settlement::Bookkeeping;
 use serde::{Deserialize, Serialize};
 
 /// Only the database is required.
@@ -30,6 +31,10 @@ pub(super) struct Options {
     #[arg(long, value_enum, default_value_t)]
     #[serde(default, skip_serializing_if = "EmailMatch::is_own")]
     pub(super) match_email: EmailMatch,
+    /// Invoicing and payouts.
+    #[command(flatten)]
+    #[serde(default, skip_serializing_if = "Bookkeeping::is_off")]
+    pub(super) bookkeeping: Bookkeeping,
     /// Options shared by all ERPs that have sales.
     #[command(flatten)]
     #[serde(flatten)]
@@ -58,6 +63,9 @@ impl GatewayOptions for Options {
     fn check(&self) -> Result<(), String> {
         if self.database.is_empty() || !self.database.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err("the name of Odoo's database must be non-empty ASCII without spaces".to_owned());
+        }
+        if self.bookkeeping.pay_out_refunds && self.sales.journals.is_empty() {
+            return Err("--pay-out-refunds needs a --journal, because only booked payments are paid back".to_owned());
         }
         check_names("--pricelist", &self.pricelists)?;
         self.sales.check()

@@ -48,7 +48,8 @@ impl Session<'_> {
                 }
                 let sale_id = value::id(&sale, &["id"]).ok_or_else(gone)?;
                 let is_locked = self.note_locked_period(sale_id, Journal::Payments, "payment", booking.day).await?;
-                let receipt = self.book(&sale, linked_id(&sale, "partner_id"), Direction::Inbound, &id, &booking).await?;
+                let receipt =
+                    self.book(&sale, linked_id(&sale, "partner_id"), Direction::Inbound, &id, &booking).await?;
                 Ok(receipt.in_period(is_locked))
             }
             Entry::Note => self.note(self.id_of(&delivery.reference).await?.ok_or_else(gone)?, delivery).await,
@@ -74,7 +75,14 @@ impl Session<'_> {
     }
 
     /// Creates and posts the payment, skipping the steps that are already done.
-    pub(super) async fn book(&self, sale: &Json, partner: Option<i64>, direction: Direction, id: &ExternalId, booking: &Booking) -> Result<Receipt, Failure> {
+    pub(super) async fn book(
+        &self,
+        sale: &Json,
+        partner: Option<i64>,
+        direction: Direction,
+        id: &ExternalId,
+        booking: &Booking,
+    ) -> Result<Receipt, Failure> {
         let done = |reply| match reply {
             Reply::Done(_) => Ok(Receipt::created(None)),
             Reply::Rejected(text) if is_transient(&text) => Err(super::unavailable(text)),

@@ -15,6 +15,8 @@ use super::catalogue::Catalogue;
 use super::lookup::ids;
 use super::{Session, linked_id, linked_name};
 
+mod bookkeeping;
+
 const COMPANY_FIELDS: &[&str] =
     &["name", "currency_id", "country_code", "account_sale_tax_id", "tax_calculation_rounding_method"];
 
@@ -30,6 +32,7 @@ impl Session<'_> {
         problems.extend(self.pricelist_problems(&catalogue, linked_name(&company, "currency_id").unwrap_or_default()));
         problems.extend(self.product_problems().await?);
         problems.extend(self.journal_problems().await?);
+        problems.extend(self.bookkeeping_problems().await?);
         if problems.is_empty() {
             return Ok(());
         }
@@ -54,6 +57,7 @@ impl Session<'_> {
             let text = "set a product for shipping with --shipping-sku; without one, orders with shipping are rejected";
             advice.push(text.to_owned());
         }
+        advice.extend(self.bookkeeping_advice().await?);
         if self.company().await?.text("tax_calculation_rounding_method") == Some("round_globally") {
             let text = "Odoo rounds tax once per order; if the shop rounds it per line, the two can differ by a cent: \
                         in Invoicing > Configuration > Settings, set Rounding Method to 'Round per Line'";

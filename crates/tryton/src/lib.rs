@@ -339,6 +339,7 @@ impl Gateway for Tryton {
             | MessageType::OrderReopened
             | MessageType::OrderAmended
             | MessageType::RefundWithdrawn
+            | MessageType::OrderSettled
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
@@ -371,7 +372,10 @@ impl Gateway for Tryton {
             }
             MessageType::PaymentReceived => session.find_payment(delivery).await,
             MessageType::RefundCreated => session.find_refund(delivery).await,
-            MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
+            MessageType::OrderReopened
+            | MessageType::OrderAmended
+            | MessageType::RefundWithdrawn
+            | MessageType::OrderSettled => Ok(None),
             MessageType::OrderCancelled => {
                 let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
                 Ok(sale.map(|_| Receipt::CANCELLED_BEFORE))
@@ -396,7 +400,9 @@ impl Gateway for Tryton {
             MessageType::PaymentReceived => session.pay(delivery).await,
             MessageType::RefundCreated => session.refund(delivery).await,
             MessageType::OrderReopened => session.reopen(delivery).await,
-            other @ (MessageType::OrderAmended | MessageType::RefundWithdrawn) => Err(unsupported(other)),
+            other @ (MessageType::OrderAmended | MessageType::RefundWithdrawn | MessageType::OrderSettled) => {
+                Err(unsupported(other))
+            }
         };
         match result {
             Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(receipt)),

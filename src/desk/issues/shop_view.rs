@@ -185,6 +185,7 @@ fn topic(code: IssueCode) -> &'static str {
         | C::RefundDeleted
         | C::PaidNotRefunded => "A refund needs attention",
         C::SaleMissing | C::NetSaleDiffers | C::PaymentDiffers => "The books differ",
+        C::InvoicingIncomplete => "An invoice needs attention",
         C::DeliveryDiffers
         | C::ExcessDelivery
         | C::ShortDelivery

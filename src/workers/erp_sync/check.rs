@@ -7,9 +7,12 @@ use model::payment::Payment;
 
 use super::plan::{Facts, OurPayment};
 use crate::connectors;
+use crate::connectors::settlement::Bookkeeping;
 use crate::db::{self, Db, DbError, Timestamp};
+use crate::idempotency::Retention;
 use crate::issues::{self, Issue, IssueCode, of_erp};
 use crate::order::lifecycle::{self, Backlog};
+use crate::order::settlement::{Compared, Progress};
 use crate::order::{differences, ledger};
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, OrderRow};
@@ -104,6 +107,7 @@ impl Ours {
         erp: &Connection,
         parcels: Vec<Issue>,
         comparison: Option<Comparison>,
+        retention: Retention,
     ) -> Result<(), DbError> {
         let tenant_id = &erp.tenant_id;
         db.transaction(db::LOCK_WAIT, |db| {
@@ -116,12 +120,20 @@ impl Ours {
             }
             let ledger = ledger::load(db, tenant_id, &order)?;
             let capabilities = connectors::capabilities(db, tenant_id)?;
+            let settlement = match comparison.as_ref().filter(|_| order.version == self.row.version) {
+                Some(comparison) => {
+                    let compared = Compared { tenant_id, order: &order, ledger: &ledger, comparison };
+                    compared.settle(db, Bookkeeping::read(&erp.options), retention)?
+                }
+                None => Progress::Waiting,
+            };
             check.verdict = Verdict::NotChecked;
             of_erp::update(db, tenant_id, &order, |issues| {
                 issues.replace(if self.facts.is_current { &[IssueCode::ParcelNotRecorded] } else { &[] }, parcels);
                 if let Some(comparison) = &comparison {
                     let has_dead_letter = self.backlog == Backlog::DeadLetter;
                     check.verdict = differences::review(issues, comparison, &ledger, capabilities, has_dead_letter);
+                    settlement.review(issues, check.verdict);
                 }
             })?;
             if self.check.is_none() {
@@ -130,7 +142,7 @@ impl Ours {
             if comparison.is_some() {
                 check = Check { comparison, checked_at: Some(self.read_at), ..check };
             }
-            check = if order.version == self.row.version {
+            check = if order.version == self.row.version && !matches!(settlement, Progress::Queued) {
                 Check { due_at: self.next_check(&check, now), ..check }
             } else {
                 Check { verdict: Verdict::NotChecked, due_at: Some(now), ..check }

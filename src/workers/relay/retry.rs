@@ -73,7 +73,7 @@ pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: J
 fn has_happened(kind: Kind) -> bool {
     match kind {
         Kind::Erp(MessageType::PaymentReceived | MessageType::OrderReopened) => true,
-        Kind::Erp(message_type) => message_type.is_refund(),
+        Kind::Erp(message_type) => message_type.is_accounting(),
         other => other.is_for_shop(),
     }
 }

@@ -35,6 +35,7 @@ impl Trial<'_> {
                 "order",
                 format!(r#""order":{{"customerId":"cus_1","items":[{{"sku":"{sku}","qty":2}}],"currency":"EUR"}}"#),
             ),
+            MessageType::OrderSettled => ("settlement", r#""settlement":{"invoices":true,"figures":"0"}"#.to_owned()),
             MessageType::OrderCancelled => ("cancel", r#""reason":"no longer wanted""#.to_owned()),
             MessageType::PaymentReceived => (
                 "payment",

@@ -14,6 +14,7 @@ use model::time::{Timestamp, from_rfc3339};
 use rust_decimal::Decimal;
 
 use super::MessageType;
+use super::settlement::Settlement;
 use super::value::records;
 
 /// The fields of a payload that follow `type`, `reference`, `orderId` and `occurredAt`.
@@ -70,6 +71,8 @@ pub enum Notice<'a> {
     RefundCreated(RefundNotice<'a>),
     /// The shop deleted a refund.
     RefundWithdrawn(RefundNotice<'a>),
+    /// The order's books may lack something.
+    OrderSettled(&'a Settlement),
 }
 
 /// A refund, with all that its credit note is derived from.
@@ -96,6 +99,7 @@ impl Notice<'_> {
             Notice::PaymentReceived { .. } => MessageType::PaymentReceived,
             Notice::RefundCreated(_) => MessageType::RefundCreated,
             Notice::RefundWithdrawn(_) => MessageType::RefundWithdrawn,
+            Notice::OrderSettled(_) => MessageType::OrderSettled,
         }
     }
 
@@ -119,6 +123,7 @@ impl Notice<'_> {
                 }
                 fields
             }
+            Notice::OrderSettled(settlement) => vec![("settlement", settlement.to_json())],
             Notice::RefundCreated(notice) => notice.fields(),
             Notice::RefundWithdrawn(notice) => {
                 RefundNotice { refund: &without_reason(notice.refund), ..notice }.fields()
@@ -189,6 +194,8 @@ pub struct Content {
     /// Whether this payment or amendment ends the order's wait for its payment. The payload then
     /// includes the order.
     pub releases_hold: bool,
+    /// What is to be settled.
+    pub settlement: Option<Settlement>,
 }
 
 impl Content {
@@ -208,6 +215,7 @@ impl Content {
             earlier_refunds: records(payload, "earlierRefunds").iter().map(credit).collect(),
             held: flag("held"),
             releases_hold: flag("releasesHold"),
+            settlement: payload.get("settlement").and_then(Settlement::read),
         }
     }
 }

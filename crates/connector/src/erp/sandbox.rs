@@ -176,7 +176,8 @@ impl Gateway for Sandbox {
             MessageType::OrderAmended
             | MessageType::PaymentReceived
             | MessageType::RefundCreated
-            | MessageType::RefundWithdrawn => Ok(Receipt::created(None)),
+            | MessageType::RefundWithdrawn
+            | MessageType::OrderSettled => Ok(Receipt::created(None)),
         }
     }
 }

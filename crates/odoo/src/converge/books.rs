@@ -18,7 +18,17 @@ use crate::{Session, linked_id, state};
 /// The model of invoices and credit notes.
 pub(crate) const DOCUMENT: &str = "account.move";
 
-const FIELDS: &[&str] = &["name", "state", "move_type", "amount_total", "partner_id", "reversed_entry_id", "invoice_date", "posted_before"];
+const FIELDS: &[&str] = &[
+    "name",
+    "state",
+    "move_type",
+    "amount_total",
+    "partner_id",
+    "reversed_entry_id",
+    "invoice_date",
+    "posted_before",
+    "ref",
+];
 
 const ROW_FIELDS: &[&str] =
     &["move_id", "sale_line_ids", "quantity", "price_unit", "discount", "tax_ids", "price_total"];
@@ -56,6 +66,8 @@ pub(super) struct Document {
     pub(super) status: Status,
     /// Whether it has ever been posted.
     pub(super) was_posted: bool,
+    /// Whether it has the sale's reference, as documents do that are made from the sale. A reversal has not.
+    pub(super) is_from_sale: bool,
     pub(super) day: Option<NaiveDate>,
     pub(super) partner: Option<i64>,
     pub(super) total: Decimal,
@@ -171,6 +183,7 @@ impl Session<'_> {
                 status: self.status(goal, record, &kind, name),
                 kind,
                 was_posted: record.get("posted_before") == Some(&Json::Bool(true)),
+                is_from_sale: record.text("ref") == sale.record.text("client_order_ref"),
                 day: record.text("invoice_date").and_then(|day| day.parse().ok()),
                 partner: linked_id(record, "partner_id"),
                 total: figure(record, "amount_total"),

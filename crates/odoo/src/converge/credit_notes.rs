@@ -2,7 +2,7 @@
 //! a posted document is never touched. A missing accounting right never stops other orders.
 
 use chrono::NaiveDate;
-use connector::erp::{Outgoing, comparison, refund};
+use connector::erp::{MessageType, Outgoing, comparison, refund};
 use connector::{Failure, Receipt};
 use model::ledger::{RefundEntry, Stop};
 use model::money::exact;
@@ -83,8 +83,13 @@ impl Session<'_> {
     /// Cancels our drafts for a [void](is_void) sale that has no invoice to credit. They are kept, in
     /// case it is revived.
     pub(crate) async fn cancel_credit_notes(&self, delivery: &Outgoing) -> Result<(), Failure> {
-        let sale = self.sale_of(&Goal::of(delivery)?).await?;
+        let goal = Goal::of(delivery)?;
+        let mut sale = self.sale_of(&goal).await?;
         if sale.books.invoices().next().is_some() {
+            // Odoo cancels a sale's drafts with it, although its invoice stands.
+            if goal.is(MessageType::OrderCancelled) {
+                self.restore_credit_notes(&goal, &mut sale).await?;
+            }
             return Ok(());
         }
         let is_draft = |note: &Document| matches!(note.status, Status::Draft | Status::Outdated);
@@ -134,7 +139,8 @@ impl Session<'_> {
         let id = ExternalId::of(&[self.tenant, "correction", &goal.delivery.reference, &newest]);
         let number = order_number(&goal.order).unwrap_or(sale.name());
         let mut rows = correction.import_rows();
-        rows[0].splice(0..0, head(&id, sale, self.message_day(goal), number, "The order was changed after its invoice."));
+        rows[0]
+            .splice(0..0, head(&id, sale, self.message_day(goal), number, "The order was changed after its invoice."));
         accepted(self.api.load(DOCUMENT, &rows).await?, "accept the credit note that corrects the invoice")
     }
 

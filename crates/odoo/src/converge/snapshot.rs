@@ -16,7 +16,8 @@ use crate::{SALE, SALE_LINE, Session, gone, linked_id, sale, state};
 
 pub(super) const MOVE: &str = "stock.move";
 
-const SALE_FIELDS: &[&str] = &["invoice_ids", "partner_id", "partner_invoice_id", "pricelist_id", "fiscal_position_id"];
+const SALE_FIELDS: &[&str] =
+    &["invoice_ids", "partner_id", "partner_invoice_id", "pricelist_id", "fiscal_position_id", "client_order_ref"];
 
 const LINE_FIELDS: &[&str] = &[
     "name",

@@ -1,0 +1,137 @@
+//! Settling an order's books: invoicing it, posting its credit notes, paying its refunds out, and
+//! matching all of these with its payments.
+
+use clap::{Args, ValueEnum};
+use model::body::{List, Text};
+use model::ledger::{Fulfilment, Ledger};
+use model::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// The field of a connection's options that has its [`Bookkeeping`], if its driver offers that.
+const FIELD: &str = "bookkeeping";
+
+/// What the service books in place of an accountant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct Bookkeeping {
+    /// When to invoice an order. Its credit notes are then posted as well. Default: staff do both.
+    #[arg(long, value_enum, value_name = "WHEN")]
+    pub invoice: Option<InvoiceWhen>,
+    /// When `invoice` was switched on.
+    #[arg(skip)]
+    pub invoice_since: Option<Timestamp>,
+    /// Book each refund as an outgoing payment, in the journal of the order's payment.
+    #[arg(long)]
+    pub pay_out_refunds: bool,
+    /// When `pay_out_refunds` was switched on.
+    #[arg(skip)]
+    pub pay_out_since: Option<Timestamp>,
+}
+
+impl Bookkeeping {
+    /// Reads it from a connection's options. Invalid ones are reported when the gateway is opened.
+    #[must_use]
+    pub fn read(options: &str) -> Bookkeeping {
+        let options: Value = serde_json::from_str(options).unwrap_or_default();
+        Bookkeeping::deserialize(&options[FIELD]).unwrap_or_default()
+    }
+
+    /// Whether all is left to staff.
+    #[must_use]
+    pub fn is_off(&self) -> bool {
+        self.invoice.is_none() && !self.pay_out_refunds
+    }
+
+    /// Whether invoicing covers what was recorded at this time.
+    #[must_use]
+    pub fn invoices_at(&self, recorded_at: Timestamp) -> bool {
+        self.invoice.is_some() && self.invoice_since <= Some(recorded_at)
+    }
+
+    /// Whether a refund that was recorded at this time is paid out.
+    #[must_use]
+    pub fn pays_out_at(&self, recorded_at: Timestamp) -> bool {
+        self.pay_out_refunds && self.pay_out_since <= Some(recorded_at)
+    }
+
+    /// Whether the time has come to invoice an order.
+    #[must_use]
+    pub fn is_invoice_due(&self, ledger: &Ledger) -> bool {
+        match self.invoice.filter(|_| ledger.state.is_in_erp()) {
+            None => false,
+            Some(InvoiceWhen::Shipped) => has_shipped(ledger),
+            Some(InvoiceWhen::Paid) => has_shipped(ledger) || (ledger.balance().is_paid() && ledger.stop().is_none()),
+        }
+    }
+}
+
+/// Adds to a connection's new options since when each part of its [`Bookkeeping`] is on.
+#[must_use]
+pub fn with_start(options: String, previous: &str, now: Timestamp) -> String {
+    let mut new = Bookkeeping::read(&options);
+    if new.is_off() {
+        return options;
+    }
+    let old = Bookkeeping::read(previous);
+    new.invoice_since = new.invoice.map(|_| old.invoice_since.unwrap_or(now));
+    new.pay_out_since = new.pay_out_refunds.then(|| old.pay_out_since.unwrap_or(now));
+    let mut options: Value = serde_json::from_str(&options).expect("it has just been read");
+    options[FIELD] = json!(new);
+    options.to_string()
+}
+
+/// Whether all has left that will. After a first parcel, a full refund stops the rest for good.
+#[must_use]
+pub fn has_shipped(ledger: &Ledger) -> bool {
+    match ledger.fulfilment {
+        Fulfilment::Open => false,
+        Fulfilment::Partly => ledger.balance().is_refunded_in_full(),
+        Fulfilment::Shipped => true,
+    }
+}
+
+/// When an order is invoiced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum InvoiceWhen {
+    /// When nothing is left to ship.
+    Shipped,
+    /// When it is paid, or else when nothing is left to ship.
+    Paid,
+}
+
+/// An order has no more refunds than outbox messages.
+const MAX_REFUNDS: usize = 1_000;
+
+model::body! {
+    /// The part of an order's books that is the service's to settle. Staff keep the rest.
+    pub struct Settlement {
+        /// Whether that includes its invoices, and all their credit notes.
+        invoices: bool,
+        /// The ids of the refunds whose credit notes are posted in any case.
+        credit_notes: List<Text<1, 64>, 0, MAX_REFUNDS>,
+        /// The ids of the refunds that are paid out.
+        payouts: List<Text<1, 64>, 0, MAX_REFUNDS>,
+        /// A digest of both sides' figures. The same figures are settled once.
+        figures: Text<1, 64>,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_option_starts_when_it_is_switched_on() {
+        let hour = |hours| Timestamp::default() + Duration::from_hours(hours);
+        let first = with_start(json!({FIELD: {"invoice": "shipped"}}).to_string(), "{}", hour(1));
+        let both = json!({FIELD: {"invoice": "paid", "payOutRefunds": true}}).to_string();
+        let second = Bookkeeping::read(&with_start(both, &first, hour(2)));
+        assert_eq!([0, 1, 2].map(|at| second.invoices_at(hour(at))), [false, true, true]);
+        assert_eq!([0, 1, 2].map(|at| second.pays_out_at(hour(at))), [false, false, true]);
+        assert_eq!(with_start("{}".to_owned(), &first, hour(3)), "{}");
+    }
+}

@@ -1,0 +1,145 @@
+//! Creates a sale's invoice, checks it, and posts it with its credit notes.
+//!
+//! The invoice has no external id. It is made by Odoo's own wizard, which takes only what no other
+//! invoice has, so neither a repeated request nor a clerk at the same moment can double it.
+
+use connector::Failure;
+use connector::erp::settlement::{Settlement, has_shipped};
+use connector::erp::{comparison, value};
+use rust_decimal::Decimal;
+use serde_json::json;
+
+use super::Goal;
+use super::books::{Books, DOCUMENT, Document, Kind, Status};
+use super::snapshot::{Sale, SaleLine};
+use crate::api::Reply;
+use crate::period::Journal;
+use crate::{Session, accepted};
+
+const WIZARD: &str = "sale.advance.payment.inv";
+
+impl Session<'_> {
+    /// Returns whether a document fell into a locked period.
+    pub(super) async fn invoice(
+        &self,
+        goal: &Goal<'_>,
+        settlement: &Settlement,
+        sale: &mut Sale,
+    ) -> Result<bool, Failure> {
+        let mut is_locked = false;
+        let is_due =
+            settlement.invoices && sale.is_confirmed() && self.options.bookkeeping.is_invoice_due(&goal.ledger);
+        if is_due && lacks_invoice(goal, sale) {
+            self.create_invoice(sale).await?;
+            *sale = self.sale_of(goal).await?;
+        }
+        if is_due && shortfall(goal, &sale.books).is_none_or(|amount| amount.abs() <= goal.tolerance()) {
+            self.round(goal, sale).await?;
+            for invoice in sale.books.0.iter_mut().filter(|draft| is_of_wizard(draft) && is_new(draft)) {
+                is_locked |= self.post(goal, sale.id, invoice).await?;
+            }
+        }
+        while let Some(place) = next_credit_note(goal, settlement, &sale.books) {
+            is_locked |= self.post(goal, sale.id, &mut sale.books.0[place]).await?;
+        }
+        Ok(is_locked)
+    }
+
+    async fn create_invoice(&self, sale: &Sale) -> Result<(), Failure> {
+        const WHAT: &str = "create the invoice";
+        let values = json!({"sale_order_ids": [[6, 0, [sale.id]]], "advance_payment_method": "delivered"});
+        let wizard = match self.api.call(WIZARD, "create", &json!({"vals_list": [values]})).await? {
+            Reply::Done(ids) => ids.as_array().and_then(|ids| value::id(ids.first()?, &[])),
+            rejected @ Reply::Rejected(_) => return accepted(rejected, WHAT),
+        };
+        let no_id = || Failure::NotDelivered("the ERP did not return the id of its invoicing dialog".to_owned());
+        self.press(WIZARD, "create_invoices", &[wizard.ok_or_else(no_id)?], WHAT).await
+    }
+
+    /// Each document is rounded on its own. The cents that are left would stay an open receivable.
+    async fn round(&self, goal: &Goal<'_>, sale: &Sale) -> Result<(), Failure> {
+        let has_product = self.options.sales.skus.all().any(|(kind, _)| kind == "rounding");
+        let remainder = shortfall(goal, &sale.books).filter(|amount| has_product && !amount.is_zero());
+        let takes_it = |draft: &&Document| {
+            is_new(draft) && (is_of_wizard(draft) || draft.kind == Kind::Correction) && draft.total > goal.tolerance()
+        };
+        let Some((remainder, draft)) = remainder.zip(sale.books.0.iter().rfind(takes_it)) else { return Ok(()) };
+        let line = comparison::rounding_line(&goal.order, draft.sign() * remainder);
+        let reference = format!("{} document {}", goal.delivery.reference, draft.id);
+        self.add_rounding(DOCUMENT, draft.id, &format!("draft (id {})", draft.id), &reference, &line).await
+    }
+
+    /// Posts one draft. Given several credit notes, Odoo can set them off against the wrong invoices.
+    async fn post(&self, goal: &Goal<'_>, sale_id: i64, draft: &mut Document) -> Result<bool, Failure> {
+        let noun = if draft.kind == Kind::Invoice { "invoice" } else { "credit note" };
+        let day = draft.day.unwrap_or(self.options.sales.day(goal.delivery.now));
+        let is_locked = self.note_locked_period(sale_id, Journal::Sales, noun, day).await?;
+        // A draft without a date gets today's, in this time zone.
+        let post = json!({"ids": [draft.id], "context": {"tz": self.options.sales.zone().name()}});
+        accepted(self.api.call(DOCUMENT, "action_post", &post).await?, &format!("post the {noun}"))?;
+        draft.status = Status::Posted;
+        Ok(is_locked)
+    }
+}
+
+/// What invoices less credit notes lack of the net sale, drafts included. Unknown without a total.
+fn shortfall(goal: &Goal<'_>, books: &Books) -> Option<Decimal> {
+    let booked: Decimal = books.counted().map(|document| document.sign() * document.total).sum();
+    Some(goal.ledger.balance().net_sale()? - booked)
+}
+
+/// Whether it is a draft, and not a posted document that staff have reset to work on it.
+fn is_new(document: &Document) -> bool {
+    document.status == Status::Draft && !document.was_posted
+}
+
+/// Whether the wizard has made it. For returned goods that are invoiced on delivery, it makes a credit note.
+fn is_of_wizard(document: &Document) -> bool {
+    document.kind == Kind::Invoice || (document.kind == Kind::Manual && document.is_from_sale)
+}
+
+fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
+    let books = &sale.books;
+    let ledger = &goal.ledger;
+    // Odoo offers the goods again once staff have reversed or cancelled an invoice, or work on it.
+    let is_taken_over = books.0.iter().any(|document| {
+        let reverses_goods = document.counts() && document.rows.iter().any(|row| !row.sale_lines.is_empty());
+        if is_of_wizard(document) {
+            document.was_posted && document.status != Status::Posted
+        } else {
+            document.kind == Kind::Manual && reverses_goods
+        }
+    });
+    // With the policy *Delivered quantities*, Odoo would invoice the shipping line alone.
+    let are_goods_final = has_shipped(ledger)
+        && !ledger.has_unsettled_return()
+        && (ledger.has_nothing_open() || ledger.balance().is_refunded_in_full());
+    let is_ready = |line: &SaleLine| line.billable >= line.qty || (line.stock.is_some() && are_goods_final);
+    if is_taken_over || !sale.lines.iter().all(is_ready) {
+        return false;
+    }
+    let offered = |line: &SaleLine| line.billable - books.invoiced(line.id);
+    if books.invoices().next().is_none() {
+        return sale.lines.iter().any(|line| offered(line) > Decimal::ZERO);
+    }
+    // An invoice of staff need not be linked to the sale's lines, so the amounts decide.
+    let value: Decimal = sale.lines.iter().map(|line| offered(line) * line.price.discounted()).sum();
+    match shortfall(goal, books) {
+        Some(amount) if amount > goal.tolerance() => value > goal.tolerance(),
+        Some(amount) => amount < -goal.tolerance() && value < -goal.tolerance(),
+        None => value > Decimal::ZERO,
+    }
+}
+
+/// The place of a draft of ours that posted invoices cover.
+fn next_credit_note(goal: &Goal<'_>, settlement: &Settlement, books: &Books) -> Option<usize> {
+    books.invoices().find(|invoice| invoice.status == Status::Posted)?;
+    let posted = books.counted().filter(|document| document.status == Status::Posted);
+    let covered: Decimal = posted.map(|document| document.sign() * document.total).sum();
+    let is_ours = |note: &Document| match &note.kind {
+        Kind::Refund(refund_id) => settlement.invoices || settlement.credit_notes.contains(refund_id),
+        Kind::Correction => settlement.invoices,
+        Kind::Invoice | Kind::Reversal | Kind::Manual => false,
+    };
+    books.0.iter().position(|note| is_new(note) && is_ours(note) && note.total <= covered + goal.tolerance())
+}

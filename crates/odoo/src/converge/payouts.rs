@@ -1,0 +1,235 @@
+//! Books refunds as outgoing payments, each against a payment that we have booked. External ids make
+//! that idempotent.
+
+use connector::Failure;
+use connector::erp::payment::Booking;
+use connector::erp::value;
+use model::json::Json;
+use model::ledger::RefundEntry;
+use rust_decimal::Decimal;
+use serde_json::json;
+
+use super::snapshot::{Sale, figure};
+use super::{Goal, Problems};
+use crate::external_id::ExternalId;
+use crate::lookup::ids;
+use crate::payment::{Direction, PAYMENT, memo};
+use crate::period::Journal;
+use crate::{Session, linked_id, state};
+
+const FIELDS: &[&str] = &["state", "payment_type", "amount", "journal_id", "partner_id", "move_id"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Role {
+    /// A payment of the customer that we have booked.
+    Received,
+    /// Our payout of the refund with this id.
+    Payout(String),
+    /// A payout by staff.
+    Manual,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Status {
+    Draft,
+    Posted,
+    Cancelled,
+}
+
+/// A payment of a sale, in either direction.
+pub(super) struct Payment {
+    role: Role,
+    status: Status,
+    amount: Decimal,
+    journal: i64,
+    partner: Option<i64>,
+    /// The id of its journal entry.
+    pub(super) entry: Option<i64>,
+}
+
+/// The part of a refund that is to leave the journal of a payment.
+struct Payout<'a> {
+    refund: &'a RefundEntry,
+    against: &'a Payment,
+    amount: Decimal,
+}
+
+impl Session<'_> {
+    /// Returns whether a payout fell into a locked period.
+    pub(super) async fn pay_out(&self, goal: &Goal<'_>, refund_ids: &[String], sale: &Sale) -> Result<bool, Failure> {
+        let mut is_locked = false;
+        let payments = self.read_payments(goal, sale).await?;
+        for Payout { refund, against, amount } in missing(&goal.ledger.refunds, refund_ids, &payments) {
+            let refund_id = refund.id.as_deref().unwrap_or_default();
+            let journal = against.journal;
+            let id =
+                ExternalId::of(&[self.tenant, "payout", &goal.delivery.reference, refund_id, &journal.to_string()]);
+            let name = format!("refund {}", refund.refund.external_refund_id.as_deref().unwrap_or(refund_id));
+            let booking = Booking { journal, name, amount, day: self.refund_day(goal, sale, refund) };
+            is_locked |= self.note_locked_period(sale.id, Journal::Payments, "payout", booking.day).await?;
+            self.book(&sale.record, against.partner, Direction::Outbound, &id, &booking).await?;
+        }
+        Ok(is_locked)
+    }
+
+    /// Reports the payout of a deleted refund, unless another refund has taken its place.
+    pub(super) async fn check_payout(
+        &self,
+        goal: &Goal<'_>,
+        sale: &Sale,
+        problems: &mut Problems,
+    ) -> Result<(), Failure> {
+        // Without a journal nothing is paid out, and the API user need not see payments.
+        let Some(refund_id) = goal.refund_id().filter(|_| !self.options.sales.journals.is_empty()) else {
+            return Ok(());
+        };
+        let payments = self.read_payments(goal, sale).await?;
+        let own = posted(&payments, |payment| payment.role == Role::Payout(refund_id.to_owned()));
+        let refunded: Decimal = goal.ledger.refunds.iter().map(returned).sum();
+        let surplus = own.min(posted(&payments, |payment| payment.role != Role::Received) - refunded);
+        if surplus > Decimal::ZERO {
+            problems.add(format!(
+                "{surplus:.digits$} {} of the deleted refund are booked as paid out; if the customer has not got them, cancel that payment \
+                 in the ERP, otherwise enter the refund in the shop again; then retry",
+                goal.order.currency,
+ digits = goal.order.minor_digits() as usize
+            ));
+        }
+        Ok(())
+    }
+
+    /// Our payments of the sale, and the payouts of staff that name it or are matched with its items.
+    pub(super) async fn read_payments(&self, goal: &Goal<'_>, sale: &Sale) -> Result<Vec<Payment>, Failure> {
+        const MATCHED: &str = "move_id.line_ids.matched_credit_ids.credit_move_id.move_id";
+        let documents: Vec<i64> = sale.books.counted().map(|document| document.id).collect();
+        let names_sale = memo(&sale.record, "%");
+        let domain = json!([
+            ["partner_type", "=", "customer"],
+            "|",
+            "|",
+            ["memo", "=like", names_sale],
+            ["memo", "=", sale.name()],
+            [MATCHED, "any", ["|", ["id", "in", documents], ["ref", "=like", names_sale]]],
+        ]);
+        let mut records = self.api.search(PAYMENT, domain, FIELDS).await?;
+        records.sort_by_key(|record| value::id(record, &["id"]));
+        let names = self.names_of(PAYMENT, &ids(&records)).await?;
+        let payment = |record: &Json| {
+            let name = names.text(&value::id(record, &["id"])?.to_string()).unwrap_or_default();
+            let part = |kind| ExternalId::part_after(name, &[self.tenant, kind, &goal.delivery.reference]);
+            let role = match part("payout") {
+                Some(refund_id) => Role::Payout(refund_id),
+                None if part("payment").is_some() => Role::Received,
+                None if ExternalId::is_of_tenant(name, self.tenant) => return None,
+                None => (record.text("payment_type") == Some("outbound")).then_some(Role::Manual)?,
+            };
+            let status = match state(record) {
+                "draft" => Status::Draft,
+                "canceled" | "rejected" => Status::Cancelled,
+                _ => Status::Posted,
+            };
+            Some(Payment {
+                role,
+                status,
+                amount: figure(record, "amount"),
+                journal: linked_id(record, "journal_id")?,
+                partner: linked_id(record, "partner_id"),
+                entry: linked_id(record, "move_id"),
+            })
+        };
+        Ok(records.iter().filter_map(payment).collect())
+    }
+}
+
+/// The money that a refund has moved.
+fn returned(entry: &RefundEntry) -> Decimal {
+    entry.refund.amount - entry.split.waived
+}
+
+fn posted(payments: &[Payment], is_meant: impl Fn(&Payment) -> bool) -> Decimal {
+    let posted = payments.iter().filter(|payment| payment.status == Status::Posted && is_meant(payment));
+    posted.map(|payment| payment.amount).sum()
+}
+
+/// The payouts that the refunds with these ids lack. One that staff have cancelled is not made again.
+fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a [Payment]) -> Vec<Payout<'a>> {
+    let is_of = |payment: &Payment, refund: &RefundEntry| matches!(&payment.role, Role::Payout(id) if refund.id.as_ref() == Some(id));
+    let is_ours = |refund: &RefundEntry| {
+        refund.id.as_ref().is_some_and(|id| refund_ids.contains(id))
+            && !payments.iter().any(|payment| is_of(payment, refund) && payment.status == Status::Cancelled)
+    };
+    // Payouts of staff and of deleted refunds count first for the refunds that are left to staff.
+    let mut spare = posted(payments, |payment| {
+        payment.role != Role::Received && !refunds.iter().any(|refund| is_of(payment, refund))
+    });
+    let mut refunds: Vec<&RefundEntry> = refunds.iter().collect();
+    refunds.sort_by_key(|refund| is_ours(refund));
+
+    let mut payouts: Vec<Payout<'_>> = Vec::new();
+    for refund in refunds {
+        let unpaid = (returned(refund) - posted(payments, |payment| is_of(payment, refund))).max(Decimal::ZERO);
+        let covered = unpaid.min(spare);
+        spare -= covered;
+        let mut rest = unpaid - covered;
+        for against in payments.iter().filter(|payment| payment.role == Role::Received) {
+            let is_in_journal = |payment: &Payment| payment.journal == against.journal;
+            let planned = payouts.iter().filter(|payout| is_in_journal(payout.against));
+            let left = posted(payments, |payment| is_in_journal(payment) && payment.role == Role::Received)
+                - posted(payments, |payment| is_in_journal(payment) && payment.role != Role::Received)
+                - planned.map(|payout| payout.amount).sum::<Decimal>();
+            let amount = rest.min(left);
+            if amount > Decimal::ZERO {
+                rest -= amount;
+                payouts.push(Payout { refund, against, amount });
+            }
+        }
+    }
+    // The others have only used up their share of the payments.
+    payouts.retain(|payout| is_ours(payout.refund));
+    payouts
+}
+
+#[cfg(test)]
+mod tests {
+    use model::body::Body;
+
+    use super::*;
+
+    fn body<T: Body>(value: &serde_json::Value) -> T {
+        T::read(&model::json::parse(value.to_string().as_bytes()).unwrap()).unwrap()
+    }
+
+    fn payment(role: Role, amount: i64, journal: i64) -> Payment {
+        Payment { role, status: Status::Posted, amount: amount.into(), journal, partner: None, entry: None }
+    }
+
+    /// The amounts and journals for a refund of 40, of which 10 moved no money. Staff have an older one of 20.
+    fn plan(payments: &[Payment]) -> Vec<String> {
+        let refunds = [("old", "20", "0"), ("new", "40", "10")].map(|(id, amount, waived)| RefundEntry {
+            id: Some(id.to_owned()),
+            refund: body(&json!({"orderId": "o", "amount": amount, "currency": "EUR"})),
+            split: body(&json!({"repaid": "0", "waived": waived})),
+        });
+        let payouts = missing(&refunds, &["new".to_owned()], payments);
+        payouts.iter().map(|payout| format!("{} from {}", payout.amount, payout.against.journal)).collect()
+    }
+
+    #[test]
+    fn a_journal_pays_out_no_more_than_it_has_received() {
+        assert_eq!(plan(&[]), [""; 0]);
+        assert_eq!(plan(&[payment(Role::Received, 100, 1)]), ["30 from 1"]);
+        assert_eq!(plan(&[payment(Role::Received, 25, 1), payment(Role::Received, 9, 2)]), ["5 from 1", "9 from 2"]);
+    }
+
+    #[test]
+    fn a_refund_is_paid_out_once_whoever_has_booked_it() {
+        let after = |payout| plan(&[payment(Role::Received, 100, 1), payout]);
+        let own = |status| Payment { status, ..payment(Role::Payout("new".to_owned()), 30, 1) };
+        assert_eq!(after(own(Status::Draft)), ["30 from 1"]);
+        assert_eq!(after(own(Status::Posted)), [""; 0]);
+        assert_eq!(after(own(Status::Cancelled)), [""; 0]);
+        assert_eq!(after(payment(Role::Manual, 20, 1)), ["30 from 1"]);
+        assert_eq!(after(payment(Role::Manual, 45, 2)), ["5 from 1"]);
+        assert_eq!(after(payment(Role::Payout("deleted".to_owned()), 50, 1)), [""; 0]);
+    }
+}

@@ -1,0 +1,76 @@
+//! Settles the books of a sale: invoice, post, pay out, match.
+//!
+//! Each step reads what Odoo has, whoever has made it, and writes what is missing. What stays undone
+//! without an error is reported by the next poll.
+
+use std::collections::BTreeMap;
+
+use connector::erp::{Outgoing, value};
+use connector::{Failure, Receipt};
+use rust_decimal::Decimal;
+use serde_json::json;
+
+use super::snapshot::{Sale, figure};
+use super::{Goal, Problems};
+use crate::{Session, linked_id};
+
+const JOURNAL_ITEM: &str = "account.move.line";
+
+impl Session<'_> {
+    pub(crate) async fn settle(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        match self.settle_once(delivery).await {
+            // Odoo also rejects a step that staff or a late request have taken since we read the sale.
+            Err(Failure::Rejected(_)) => self.settle_once(delivery).await,
+            other => other,
+        }
+    }
+
+    async fn settle_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        let unreadable = || Failure::Rejected("the stored message does not say what to settle".to_owned());
+        let settlement = delivery.content.settlement.as_ref().ok_or_else(unreadable)?;
+        let goal = Goal::of(delivery)?;
+        let bookkeeping = self.options.bookkeeping;
+        let mut problems = Problems::default();
+        let mut is_locked = false;
+        let mut sale = self.sale_of(&goal).await?;
+        if problems.catch(self.check_may_credit().await)?.is_some() {
+            if bookkeeping.invoice.is_some() {
+                is_locked |= problems.catch(self.invoice(&goal, settlement, &mut sale).await)? == Some(true);
+            }
+            if bookkeeping.pay_out_refunds && !settlement.payouts.is_empty() {
+                is_locked |= problems.catch(self.pay_out(&goal, &settlement.payouts, &sale).await)? == Some(true);
+            }
+            problems.catch(self.match_receivables(&goal, &sale).await)?;
+        }
+        problems
+            .text()
+            .map_or(Ok(Receipt::created(None).in_period(is_locked)), |problem| Err(Failure::Rejected(problem)))
+    }
+
+    /// Sets the open items of the sale's documents and payments off against each other.
+    async fn match_receivables(&self, goal: &Goal<'_>, sale: &Sale) -> Result<(), Failure> {
+        let payments = self.read_payments(goal, sale).await?;
+        let documents = sale.books.counted().map(|document| document.id);
+        let entries: Vec<i64> = documents.chain(payments.iter().filter_map(|payment| payment.entry)).collect();
+        let domain = json!([
+            ["move_id", "in", entries],
+            ["parent_state", "=", "posted"],
+            ["account_id.account_type", "=", "asset_receivable"],
+            ["reconciled", "=", false],
+        ]);
+        let items = self.api.search(JOURNAL_ITEM, domain, &["account_id", "partner_id", "amount_residual"]).await?;
+        // Odoo would also match the items of two customers, and leave both accounts wrong.
+        let mut accounts = BTreeMap::<_, Vec<_>>::new();
+        for item in &items {
+            accounts.entry((linked_id(item, "account_id"), linked_id(item, "partner_id"))).or_default().push(item);
+        }
+        for items in accounts.values() {
+            let open = || items.iter().map(|item| figure(item, "amount_residual"));
+            if open().any(|amount| amount > Decimal::ZERO) && open().any(|amount| amount < Decimal::ZERO) {
+                let ids: Vec<i64> = items.iter().filter_map(|item| value::id(item, &["id"])).collect();
+                self.press(JOURNAL_ITEM, "reconcile", &ids, "match the order's invoices and payments").await?;
+            }
+        }
+        Ok(())
+    }
+}
