@@ -6,6 +6,7 @@ mod differences;
 mod failures;
 mod generated;
 mod installation;
+mod invoicing;
 mod lifecycle;
 mod master_data;
 mod older;

@@ -1,0 +1,184 @@
+//! Automatic invoices and payouts, and the period and accounts that they are booked in. A mug costs
+//! 11.90, and shipping 5.95.
+
+use order_service::commands::amend_order::AmendOrder;
+use order_service::commands::withdraw_refund::WithdrawRefund;
+use serde_json::json;
+
+use support::world::{World, on_postgres};
+
+mod fixture;
+mod mixed;
+
+use fixture::{Firm, ON_DELIVERY, ON_ORDER, order};
+
+on_postgres! {
+    async fn a_shipped_order_is_invoiced_once_and_its_refunds_are_paid_out(world: World) {
+        let firm = Firm::open(&world);
+        let earlier = firm.sell("earlier", ON_ORDER).await;
+        firm.ship("earlier", 3).await;
+        firm.refund(&earlier, "1", "5.00", 0).await;
+        firm.connect(&["--invoice", "shipped", "--pay-out-refunds"]);
+        firm.settle().await;
+        firm.expect("-5.00 draft | 41.65", &[]);
+
+        for sku in [ON_ORDER, ON_DELIVERY] {
+            let order_id = firm.sell(sku, sku).await;
+            firm.ship(sku, 2).await;
+            firm.expect(" | 41.65", &[]);
+            firm.tenant.proxy.lose_response_to("create_invoices");
+            firm.ship(sku, 1).await;
+            firm.expect("41.65 matched | 41.65", &[]);
+
+            firm.tenant.reverse_transfer(1, "BACK");
+            firm.settle().await;
+            firm.expect("41.65 matched | 41.65", &["goods_returned"]);
+            firm.refund(&order_id, "1", "11.90", 1).await;
+            firm.refund(&order_id, "2", "3.00", 0).await;
+            firm.tenant.proxy.lose_response_to("account.payment/load");
+            firm.settle().await;
+            firm.expect("41.65 matched, -11.90 matched, -3.00 matched | 41.65, -11.90, -3.00", &[]);
+        }
+
+        // Odoo itself credits returned goods that are invoiced on delivery.
+        let order_id = firm.sell("amount", ON_DELIVERY).await;
+        firm.ship("amount", 3).await;
+        firm.tenant.reverse_transfer(3, "BACK");
+        firm.refund(&order_id, "1", "41.65", 0).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -5.95 matched, -35.70 matched | 41.65, -41.65", &[]);
+
+        // Refunded in full before its export, and then not.
+        let order_id = firm.buy("void", order(ON_ORDER, 3)).await;
+        firm.refund(&order_id, "1", "1.65", 0).await;
+        firm.refund(&order_id, "2", "40.00", 0).await;
+        firm.settle().await;
+        firm.expect(" | 41.65, -1.65, -40.00", &["goods_stopped"]);
+        firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
+        firm.settle().await;
+        firm.expect("-1.65 draft | 41.65, -1.65, -40.00", &["refund.withdrawn"]);
+        assert_eq!(world.count("attempts WHERE detail LIKE '40.00 EUR of the deleted refund%'"), 1);
+    }
+
+    async fn a_paid_order_is_invoiced_and_follows_its_edits(world: World) {
+        let firm = Firm::open(&world);
+        let advice = firm.connect(&["--invoice", "paid", "--pay-out-refunds"]);
+        assert!(advice.contains("'Ordered quantities'; orders with other products, such as BULK"), "{advice}");
+        firm.sell("late", ON_DELIVERY).await;
+        firm.expect(" | 41.65", &[]);
+        firm.ship("late", 3).await;
+        firm.expect("41.65 matched | 41.65", &[]);
+
+        let order_id = firm.sell("edited", ON_ORDER).await;
+        firm.expect("41.65 matched | 41.65", &[]);
+        firm.tenant.submit::<AmendOrder>(&order_id, &fixture::named("edited", order(ON_ORDER, 2))).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -11.90 open | 41.65", &["paid_not_refunded"]);
+        firm.refund(&order_id, "1", "11.90", 1).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -11.90 matched | 41.65, -11.90", &[]);
+        firm.tenant.submit::<AmendOrder>(&order_id, &fixture::named("edited", order(ON_ORDER, 4))).await;
+        firm.pay(&order_id, "23.80").await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -11.90 matched, 23.80 matched | 41.65, -11.90, 23.80", &[]);
+
+        // Odoo cancels the draft of the first refund with the sale.
+        let order_id = firm.sell("cancelled", ON_ORDER).await;
+        firm.refund(&order_id, "1", "11.90", 1).await;
+        firm.tenant.relay.drain(&world).await;
+        firm.tenant.cancel(&order_id).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -11.90 matched | 41.65, -11.90", &["paid_not_refunded"]);
+        firm.refund(&order_id, "2", "29.75", 2).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -11.90 matched, -29.75 matched | 41.65, -11.90, -29.75", &[]);
+    }
+
+    async fn what_staff_have_booked_is_used_and_a_wrong_invoice_stays_a_draft(world: World) {
+        let firm = Firm::open(&world);
+        let tenant = &firm.tenant;
+        firm.connect(&["--invoice", "shipped", "--pay-out-refunds"]);
+        let order_id = firm.sell("by-staff", ON_ORDER).await;
+        tenant.invoice();
+        firm.ship("by-staff", 3).await;
+        firm.expect("41.65 matched | 41.65", &[]);
+
+        // The accountant is faster with a refund.
+        firm.refund(&order_id, "1", "5.00", 0).await;
+        tenant.relay.drain(&world).await;
+        tenant.press("account.move", "action_post");
+        let context = json!({"active_model": "account.move", "active_ids": [tenant.odoo.id("account_move")]});
+        tenant.odoo.staff("account.payment.register/create", &json!({"vals_list": [{}], "context": context}));
+        tenant.press("account.payment.register", "action_create_payments");
+        firm.settle().await;
+        firm.expect("41.65 matched, -5.00 matched | 41.65", &[]);
+        tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -5.00 matched | 41.65", &["net_sale_differs"]);
+
+        firm.sell("discount", ON_ORDER).await;
+        tenant.change("sale.order.line", "true", &json!({"discount": 100}));
+        firm.ship("discount", 3).await;
+        firm.expect("35.70 draft | 41.65", &["net_sale_differs"]);
+        tenant.change("sale.order.line", "true", &json!({"discount": 0}));
+        tenant.press("account.move", "unlink");
+        firm.settle().await;
+        firm.expect("41.65 matched | 41.65", &[]);
+
+        // An invoice that staff reset or reverse is theirs.
+        tenant.press("account.move", "button_draft");
+        firm.settle().await;
+        firm.expect("41.65 draft | 41.65", &["invoicing_incomplete"]);
+        tenant.press("account.move", "action_post");
+        firm.settle().await;
+        firm.expect("41.65 matched | 41.65", &[]);
+        tenant.reverse_document();
+        firm.settle().await;
+        firm.expect("41.65 matched, -41.65 draft | 41.65", &["net_sale_differs"]);
+    }
+
+    async fn bookings_get_their_local_day_and_an_export_its_account(world: World) {
+        let firm = Firm::open(&world);
+        let tenant = &firm.tenant;
+        let odoo = &tenant.odoo;
+        let (tax, account) = firm.prepare_exports();
+        let tax = format!("EXPORT:0={tax}");
+        firm.connect(&["--invoice", "paid", "--pay-out-refunds", "--time-zone", "Europe/Berlin", "--tax", &tax]);
+        tenant.change("res.company", "true", &json!({"fiscalyear_lock_date": "2025-12-31"}));
+        tenant.change("res.lang", "code = 'de_DE'", &json!({"active": true}));
+        let to = |street: &str| json!({
+            "customer": {"email": "urs@example.ch", "locale": "de-CH"},
+            "shippingAddress": {"lines": [street], "city": "Zürich", "region": "ZH", "country": "CH"},
+            "items": [{"lineId": "a", "sku": ON_ORDER, "qty": 3, "unitPrice": "10", "taxes": [{"rate": 0}]}],
+            "totals": {"gross": "30"},
+        });
+        let order_id = tenant.order("1", to("Weg 1")).await;
+        firm.settle().await;
+        tenant.submit::<AmendOrder>(&order_id, &fixture::named("1", to("Weg 2"))).await;
+        let payment =
+            json!({"orderId": order_id, "amount": "30", "currency": "EUR", "method": "card", "paidAt": "2025-12-31T23:30:00Z"});
+        tenant.shop.post("/v1/payments", "paid", &payment).await.expect(201);
+        firm.settle().await;
+        let refund = json!({"orderId": order_id, "amount": "10", "currency": "EUR", "refundedAt": "2025-12-29T23:30:00Z",
+            "items": [{"lineId": "a", "qty": 1}]});
+        tenant.shop.post("/v1/refunds", "refunded", &refund).await.expect(201);
+        firm.settle().await;
+        firm.expect("30.00 matched, -10.00 matched | 30.00, -10.00", &[]);
+
+        assert_eq!(odoo.lines("date", "account_move WHERE move_type = 'entry'")[0], "2026-01-01");
+        assert_eq!(odoo.lines("invoice_date, date > '2025-12-31'", "account_move WHERE move_type = 'out_refund'"), ["2025-12-30 t"]);
+        assert_eq!(odoo.database.count("mail_message WHERE model = 'sale.order' AND body LIKE '%of 2025-12-30%locked period%'"), 2);
+        assert_eq!(world.count("attempts WHERE detail LIKE '%locked period%'"), 2);
+
+        let rows = odoo.lines("account_id, name", "account_move_line WHERE product_id IS NOT NULL");
+        assert_eq!(rows, vec![format!("{account} [MUG-01] MUG-01"); 2]);
+        let contact = "street, street2, lang, (SELECT code FROM res_country_state WHERE id = state_id)";
+        assert_eq!(odoo.lines(contact, "res_partner WHERE city = 'Zürich'"), ["Weg 1 de_DE ZH", "Weg 2 de_DE ZH"]);
+
+        // Without the options, an order that is never invoiced leaves no draft either.
+        firm.connect(&[]);
+        firm.refund(&firm.buy("void", order(ON_ORDER, 3)).await, "1", "41.65", 3).await;
+        firm.settle().await;
+        firm.expect(" | 41.65", &["goods_stopped"]);
+    }
+}

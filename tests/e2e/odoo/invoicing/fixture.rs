@@ -1,0 +1,159 @@
+//! A tenant that sells through the API, and whose connection is made with `erp set`.
+
+use rust_decimal::Decimal;
+use serde_json::{Value, json};
+
+use crate::odoo::server::Odoo;
+use crate::odoo::tenant::Tenant;
+use support::process;
+use support::relay::{FAST, SECRET};
+use support::world::{TENANT, World};
+
+/// A product for each invoicing policy.
+pub const ON_ORDER: &str = "MUG-01";
+pub const ON_DELIVERY: &str = "BULK";
+
+/// So many pieces for 11.90 each, with shipping for 5.95.
+pub fn order(sku: &str, qty: i64) -> Value {
+    let goods = json!({"lineId": "a", "sku": sku, "qty": qty, "unitPrice": "10", "taxes": [{"rate": 19}]});
+    let shipping =
+        json!({"lineId": "s", "kind": "shipping", "name": "Post", "qty": 1, "unitPrice": "5", "taxes": [{"rate": 19}]});
+    json!({"items": [goods, shipping], "totals": {"gross": Decimal::new(11_90 * qty + 5_95, 2).to_string()}})
+}
+
+/// Completes an order as [`Tenant::order`] does.
+pub fn named(number: &str, mut order: Value) -> Value {
+    for (field, text) in [("channel", "web"), ("externalOrderId", number), ("customerId", "c"), ("currency", "EUR")] {
+        order[field] = json!(text);
+    }
+    order
+}
+
+/// The settings of a process that talks to Odoo.
+pub fn settings() -> [(&'static str, &'static str); 2] {
+    [FAST[0], (SECRET.0, Odoo::key())]
+}
+
+pub struct Firm<'a> {
+    pub world: &'a World,
+    pub tenant: Tenant<'a>,
+}
+
+impl<'a> Firm<'a> {
+    pub fn open(world: &'a World) -> Self {
+        let tenant = Tenant::of(world);
+        tenant.create_product(ON_DELIVERY, "delivery");
+        Self { world, tenant }
+    }
+
+    /// Runs `erp set` with these further options, and `erp check`. Returns what the check prints.
+    pub fn connect(&self, options: &[&str]) -> String {
+        let run = |command: &str, options: &[&str]| {
+            let arguments: Vec<&str> =
+                command.split(' ').chain(["--tenant", TENANT]).chain(options.iter().copied()).collect();
+            let output = process::run(self.world.database().url(), &arguments, &settings());
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text")
+        };
+        let stored: Value = serde_json::from_str(&self.tenant.odoo.options()).expect("JSON");
+        let set = format!(
+            "erp set --kind odoo --url http://{} --secret-env {} --database {} --journal card={} \
+             --login service --shipping-sku SHIPPING --rounding-sku ROUNDING",
+            self.tenant.proxy.address(),
+            SECRET.0,
+            stored["database"].as_str().expect("a name"),
+            stored["journals"]["card"],
+        );
+        run(&set, options);
+        run("erp check", &[])
+    }
+
+    /// A tax for exports, with a fiscal position that Odoo does not apply by itself, as in the German
+    /// charts. Returns the ids of the tax and of the position's revenue account.
+    pub fn prepare_exports(&self) -> (Value, Value) {
+        let tenant = &self.tenant;
+        let revenue = tenant.odoo.lines("id", "account_account WHERE account_type = 'income'");
+        let account =
+            tenant.create("account.account", &json!({"name": "Exports", "code": "8120", "account_type": "income"}));
+        let tax = tenant.create("account.tax", &json!({"name": "Export", "amount": 0, "type_tax_use": "sale"}));
+        let mapping =
+            |id: &String| json!([0, 0, {"account_src_id": id.parse::<i64>().ok(), "account_dest_id": account}]);
+        let pair = json!([0, 0, {"tax_src_id": tenant.odoo.id("account_tax WHERE amount = 19"), "tax_dest_id": tax}]);
+        let link = if Odoo::version() < 19 { &pair } else { &tax };
+        let accounts: Value = revenue.iter().map(mapping).collect();
+        tenant
+            .create("account.fiscal.position", &json!({"name": "Export", "tax_ids": [link], "account_ids": accounts}));
+        (tax, account)
+    }
+
+    /// A customer orders this, and pays by card. Returns the order's id.
+    pub async fn buy(&self, number: &str, order: Value) -> String {
+        let order_id = self.tenant.order(number, order.clone()).await;
+        self.pay(&order_id, order["totals"]["gross"].as_str().expect("an amount")).await;
+        order_id
+    }
+
+    /// Sells three pieces for 41.65, and lets Odoo have the order.
+    pub async fn sell(&self, number: &str, sku: &str) -> String {
+        let order_id = self.buy(number, order(sku, 3)).await;
+        self.settle().await;
+        order_id
+    }
+
+    pub async fn pay(&self, order_id: &str, amount: &str) {
+        let payment = json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": "card"});
+        self.tenant.shop.post("/v1/payments", &format!("{order_id}-{amount}"), &payment).await.expect(201);
+    }
+
+    pub async fn refund(&self, order_id: &str, name: &str, amount: &str, pieces: i64) {
+        let items = Vec::from_iter((pieces > 0).then(|| json!({"lineId": "a", "qty": pieces})));
+        let refund =
+            json!({"orderId": order_id, "externalRefundId": name, "amount": amount, "currency": "EUR", "items": items});
+        self.tenant.shop.post("/v1/refunds", &format!("{order_id}-{name}"), &refund).await.expect(201);
+    }
+
+    pub async fn ship(&self, number: &str, qty: u32) {
+        self.tenant.ship(number, qty, "JD1");
+        self.settle().await;
+    }
+
+    /// Lets the relay and the poll work until neither has anything left.
+    pub async fn settle(&self) {
+        for _ in 0..10 {
+            self.tenant.relay.drain(self.world).await;
+            assert_eq!(self.tenant.poll().await, None);
+            if self.world.count("outbox WHERE state = 'waiting'") == 0 {
+                return;
+            }
+        }
+        panic!("the poll keeps finding work: {}", self.failures());
+    }
+
+    /// Asserts the newest sale's documents and our payments, and its order's issues and dead letters.
+    #[track_caller]
+    pub fn expect(&self, books: &str, issues: &[&str]) {
+        const SALE: &str = "(SELECT max(name) FROM sale_order)";
+        const ORDER: &str = "FROM orders ORDER BY created_at DESC LIMIT 1";
+        let documents = self.tenant.odoo.lines(
+            "round(amount_total_signed, 2), CASE WHEN state = 'draft' THEN state WHEN amount_residual = 0 THEN 'matched' ELSE 'open' END",
+            &format!("account_move WHERE state <> 'cancel' AND invoice_origin = {SALE}"),
+        );
+        let payments = self.tenant.odoo.lines(
+            "round(amount_company_currency_signed, 2)",
+            &format!("account_payment WHERE move_id IN (SELECT id FROM account_move WHERE state = 'posted' AND ref LIKE {SALE} || ' %')"),
+        );
+        let open = self.world.rows(&format!(
+            "SELECT code FROM issues WHERE state = 'open' AND external_order_id = (SELECT external_order_id {ORDER}) \
+             UNION ALL SELECT kind FROM outbox WHERE state = 'parked' AND order_id = (SELECT order_id {ORDER})"
+        ));
+        let open: Vec<&str> = open.iter().filter_map(|row| row["code"].as_str()).collect();
+        let found = format!("{} | {}", documents.join(", "), payments.join(", "));
+        assert_eq!((found.as_str(), open.as_slice()), (books, issues), "{}", self.failures());
+    }
+
+    /// What has gone wrong, for the message of an assertion.
+    pub fn failures(&self) -> String {
+        let attempts = self.world.rows("SELECT DISTINCT detail FROM attempts");
+        format!("{attempts:?} {:?}", self.world.rows("SELECT external_order_id, code, params FROM issues"))
+    }
+}
