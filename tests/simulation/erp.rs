@@ -76,7 +76,7 @@ impl Sale {
     /// Invoices less credit notes, once all are made. Posted ones never change.
     pub fn net(&self) -> i64 {
         if self.is_cancelled {
-            return self.invoiced;
+            return self.invoiced - self.credited_of_invoice();
         }
         self.total() - self.credited()
     }
@@ -84,6 +84,12 @@ impl Sale {
     /// What the sale would come to without the edits and postings of staff.
     pub fn net_as_sent(&self) -> i64 {
         price(self.ordered) - self.credit_notes.values().map(|note| note.amount).sum::<i64>()
+    }
+
+    /// The credit notes of a cancelled sale stand as far as its invoice does.
+    fn credited_of_invoice(&self) -> i64 {
+        let struck = (self.invoiced - price(self.ordered)).max(0);
+        (struck + self.credited()).min(self.invoiced)
     }
 
     fn total(&self) -> i64 {
@@ -131,7 +137,14 @@ impl Sale {
     }
 
     pub fn invoice(&mut self) {
-        if !self.is_cancelled && !self.is_stopped {
+        if !self.is_stopped {
+            self.post();
+        }
+    }
+
+    /// Posts the invoice and the credit notes.
+    pub fn post(&mut self) {
+        if !self.is_cancelled {
             let net = self.net_without_edits();
             self.invoiced = self.invoiced.max(price(self.ordered));
             self.posted_credit = self.invoiced - net;
@@ -181,8 +194,8 @@ impl Sale {
         self.posted_credit = 0;
     }
 
-    pub fn cancel(&mut self) -> Result<(), Rejected> {
-        self.is_cancelled |= self.parcels.is_empty() && self.invoiced == 0;
+    pub fn cancel(&mut self, despite_invoice: bool) -> Result<(), Rejected> {
+        self.is_cancelled |= self.parcels.is_empty() && (self.invoiced == 0 || despite_invoice);
         if self.is_cancelled { Ok(()) } else { Err(Rejected) }
     }
 
@@ -240,7 +253,7 @@ impl Sale {
     }
 
     fn books(&self) -> Books {
-        let credited = if self.is_cancelled { 0 } else { self.credited() };
+        let credited = if self.is_cancelled { self.credited_of_invoice() } else { self.credited() };
         let sums = [(DocumentKind::Invoice, self.invoiced), (DocumentKind::CreditNote, credited)];
         let document = |(kind, total): (_, i64)| Document { kind, number: None, posted: true, total: total.into() };
         Books {

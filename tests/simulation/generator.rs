@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use connector::erp::settlement::InvoiceWhen;
 use fastrand::Rng;
 
 /// The most events after the purchase.
@@ -32,6 +33,8 @@ pub struct Setup {
     pub has_clerk: bool,
     /// Where the advice offers both, whether the clerk changes the shop and not the ERP.
     pub prefers_shop: bool,
+    /// When the service invoices, if the ERP amends.
+    pub invoice: Option<InvoiceWhen>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -115,6 +118,7 @@ impl Sequence {
             erp_amends: rng.u8(..4) > 0,
             has_clerk: rng.bool(),
             prefers_shop: rng.bool(),
+            invoice: [None, None, Some(InvoiceWhen::Shipped), Some(InvoiceWhen::Paid)][(seed % 4) as usize],
         };
         Sequence { setup, steps: (0..rng.usize(1..=MAX_EVENTS)).map(|_| step(rng)).collect() }
     }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use connector::erp::mapping::Mappings;
+use connector::erp::settlement::{Bookkeeping, InvoiceWhen, Settlement};
 use connector::erp::{Capabilities, MessageType};
 use connector::shop::{Snapshot, Stage};
 use model::body::Body;
@@ -13,6 +14,7 @@ use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueList, State};
 use order_service::order::decision::{self, Decision};
 use order_service::order::differences;
+use order_service::order::settlement::{self, History};
 use order_service::problem::Code;
 use order_service::workers::erp_sync::plan as erp_plan;
 use order_service::workers::inbox::plan::{self, Action, EventFacts, EventKind, Facts, OurOrder, ShopFacts, Step};
@@ -51,6 +53,8 @@ pub struct Service {
     pub checked_version: i64,
     pub now: Timestamp,
     pub erp: Capabilities,
+    pub bookkeeping: Bookkeeping,
+    last_settlement: Option<Settlement>,
     is_exported: bool,
     reopened_version: Option<i64>,
     shipped_at: Option<Timestamp>,
@@ -59,7 +63,7 @@ pub struct Service {
 }
 
 impl Service {
-    pub fn new(shop: &Shop, erp: Capabilities, bug: Option<Bug>) -> Service {
+    pub fn new(shop: &Shop, erp: Capabilities, invoice: Option<InvoiceWhen>, bug: Option<Bug>) -> Service {
         let snapshot = shop.snapshot();
         let mut service = Service {
             ledger: Ledger::new(snapshot.order.clone().unwrap()),
@@ -72,6 +76,8 @@ impl Service {
             checked_version: 0,
             now: Timestamp::default(),
             erp,
+            bookkeeping: Bookkeeping { invoice, ..Bookkeeping::default() },
+            last_settlement: None,
             is_exported: false,
             reopened_version: None,
             shipped_at: None,
@@ -274,7 +280,9 @@ impl Service {
                 return;
             }
             MessageType::OrderCancelled => {
-                let outcome = sale.cancel().map_or(StateEvent::CancelDeclined, |()| StateEvent::CancelConfirmed);
+                let outcome = sale
+                    .cancel(self.bookkeeping.invoice == Some(InvoiceWhen::Paid))
+                    .map_or(StateEvent::CancelDeclined, |()| StateEvent::CancelConfirmed);
                 sale.is_stopped |= self.erp.amends;
                 return self.apply(&Event::State(outcome)).unwrap();
             }
@@ -330,6 +338,22 @@ impl Service {
             self.apply(&event).unwrap();
         }
         self.review();
+    }
+
+    /// Sends the settlement that the last comparison calls for, and compares again.
+    pub fn settle_books(&mut self, sale: &mut Sale) {
+        let history = History { began_at: self.now, refunds: Vec::new() };
+        let Some(comparison) = self.comparison.as_ref().filter(|_| self.outbox.is_empty()) else { return };
+        let planned = settlement::plan(self.bookkeeping, &history, &self.ledger, comparison);
+        if planned.is_none() || planned == self.last_settlement {
+            return;
+        }
+        self.last_settlement = planned;
+        if self.bookkeeping.is_invoice_due(&self.ledger) && Some(sale.net().into()) == self.ledger.balance().net_sale()
+        {
+            sale.post();
+            self.poll(sale);
+        }
     }
 
     pub fn differs(&self) -> bool {

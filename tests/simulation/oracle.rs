@@ -43,6 +43,8 @@ pub enum Violation {
     AdviceFails(Difference),
     /// An issue outlasts its advice.
     IssueStays(IssueCode),
+    /// The service is to invoice, and a delivered order has neither an invoice nor an issue.
+    NotInvoiced,
 }
 
 fn difference(shop: &Shop, sale: Option<&Sale>) -> Option<Difference> {
@@ -99,6 +101,10 @@ fn price_of_unrefunded(shop: &Shop, sale: &Sale) -> i64 {
     }))
 }
 
+fn lacks_invoice(sale: &Sale) -> bool {
+    !sale.is_cancelled && !sale.parcels.is_empty() && sale.open == [0, 0] && sale.invoiced < price(sale.ordered)
+}
+
 fn first<const N: usize>(checks: [(bool, Difference); N]) -> Option<Difference> {
     checks.into_iter().find_map(|(differs, difference)| differs.then_some(difference))
 }
@@ -108,6 +114,11 @@ pub fn check_issues(world: &World) -> Result<(), Violation> {
     let open: Vec<IssueCode> = world.service.open_issues().iter().map(|issue| issue.code).collect();
     let has_nothing_else_to_do = open.iter().all(|code| ABOUT_THE_BALANCE.contains(code));
     match (difference(&world.shop, world.sale.as_ref()), open.first()) {
+        (None, None)
+            if world.service.bookkeeping.invoice.is_some() && world.sale.as_ref().is_some_and(lacks_invoice) =>
+        {
+            Err(Violation::NotInvoiced)
+        }
         (Some(difference), None) => Err(Violation::Silence(difference)),
         // After a reduction the oracle cannot tell which of a refund's quantities count.
         (None, Some(IssueCode::GoodsReturned))

@@ -32,7 +32,7 @@ impl World {
             Capabilities { reopens: true, ..Capabilities::default() }
         };
         World {
-            service: Service::new(&shop, erp, bug),
+            service: Service::new(&shop, erp, setup.invoice.filter(|_| setup.erp_amends), bug),
             shop,
             sale: None,
             tick: 0,
@@ -103,8 +103,9 @@ impl World {
             let version = self.service.version;
             let had_issues = self.service.wants_recheck();
             self.service.relay(&mut self.sale);
-            if let Some(sale) = &self.sale {
+            if let Some(sale) = &mut self.sale {
                 self.service.poll(sale);
+                self.service.settle_books(sale);
             }
             if std::mem::take(&mut self.service.announces_cancellation) {
                 self.in_shop(Webhook::Once, |shop, _| {
