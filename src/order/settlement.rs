@@ -76,10 +76,13 @@ pub fn left_undone(options: Bookkeeping, settlement: &Settlement, ledger: &Ledge
     let has = |kind, posted| books.documents.iter().any(|document| (document.kind, document.posted) == (kind, posted));
     let lacks_invoice = (books.to_invoice - books.reversed).abs() > books.tolerance(ledger.order.minor_digits());
     let detail = if has(DocumentKind::Invoice, false) {
-        "Its invoice is a draft that does not give the net sale, or that was reset. Correct and post it."
+        "Its invoice is a draft that does not give the net sale, or that staff are working on. Correct and post it."
+    } else if lacks_invoice && has(DocumentKind::Invoice, true) {
+        "It is no longer invoiced in full. If the shop has deleted a refund, reverse its credit note. Otherwise \
+         invoice the rest in the ERP."
     } else if lacks_invoice && has_shipped(ledger) {
-        "It has shipped, and is not invoiced in full: an invoice was cancelled or reversed, or a line is invoiced by \
-         its delivered quantity and lacks that. Invoice it in the ERP."
+        "It has shipped, and its sale has no invoice. If staff have written one apart from the sale, accept this. \
+         Otherwise check the delivered quantities, and invoice it in the ERP."
     } else if has(DocumentKind::CreditNote, false) && has(DocumentKind::Invoice, true) {
         "A credit note that staff have made or reset is still a draft. Post or cancel it."
     } else {

@@ -16,7 +16,7 @@ const REQUIRED: Fields = &[
     (
         "account.move",
         "amount_total amount_untaxed currency_id fiscal_position_id invoice_date invoice_line_ids \
-         invoice_origin line_ids move_type name narration partner_id posted_before ref reversed_entry_id \
+         invoice_origin line_ids move_type name narration partner_id payment_state posted_before ref reversed_entry_id \
          state",
     ),
     (

@@ -92,6 +92,16 @@ on_postgres! {
         firm.refund(&order_id, "2", "29.75", 2).await;
         firm.settle().await;
         firm.expect("41.65 matched, -11.90 matched, -29.75 matched | 41.65, -11.90, -29.75", &[]);
+
+        // The goods of a deleted refund are not invoiced again.
+        let order_id = firm.sell("deleted", ON_ORDER).await;
+        firm.refund(&order_id, "1", "11.90", 1).await;
+        firm.settle().await;
+        firm.tenant.press("account.payment", "action_draft");
+        firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
+        firm.settle().await;
+        assert_eq!(firm.tenant.documents(), "41.65 -11.90");
+        assert_eq!(world.count("issues WHERE code = 'invoicing_incomplete'"), 1, "{}", firm.failures());
     }
 
     async fn what_staff_have_booked_is_used_and_a_wrong_invoice_stays_a_draft(world: World) {
@@ -135,6 +145,15 @@ on_postgres! {
         tenant.reverse_document();
         firm.settle().await;
         firm.expect("41.65 matched, -41.65 draft | 41.65", &["net_sale_differs"]);
+        tenant.press("account.move", "action_post");
+        tenant.invoice();
+        firm.settle().await;
+        firm.expect("41.65 matched, -41.65 open, 41.65 draft | 41.65", &["invoicing_incomplete"]);
+
+        firm.sell("unlinked", ON_ORDER).await;
+        tenant.create("account.move", &json!({"move_type": "out_invoice", "ref": "unlinked", "partner_id": tenant.odoo.id("res_partner")}));
+        firm.ship("unlinked", 3).await;
+        firm.expect(" | 41.65", &["invoicing_incomplete"]);
     }
 
     async fn bookings_get_their_local_day_and_an_export_its_account(world: World) {

@@ -13,8 +13,9 @@ use super::Goal;
 use super::books::{Books, DOCUMENT, Document, Kind, Status};
 use super::snapshot::{Sale, SaleLine};
 use crate::api::Reply;
+use crate::payment::memo;
 use crate::period::Journal;
-use crate::{Session, accepted};
+use crate::{Session, accepted, linked_id};
 
 const WIZARD: &str = "sale.advance.payment.inv";
 
@@ -27,9 +28,11 @@ impl Session<'_> {
         sale: &mut Sale,
     ) -> Result<bool, Failure> {
         let mut is_locked = false;
-        let is_due =
-            settlement.invoices && sale.is_confirmed() && self.options.bookkeeping.is_invoice_due(&goal.ledger);
-        if is_due && lacks_invoice(goal, sale) {
+        let is_due = settlement.invoices
+            && sale.is_confirmed()
+            && !is_taken_over(&sale.books)
+            && self.options.bookkeeping.is_invoice_due(&goal.ledger);
+        if is_due && lacks_invoice(goal, sale) && !self.has_unlinked_invoice(sale).await? {
             self.create_invoice(sale).await?;
             *sale = self.sale_of(goal).await?;
         }
@@ -43,6 +46,23 @@ impl Session<'_> {
             is_locked |= self.post(goal, sale.id, &mut sale.books.0[place]).await?;
         }
         Ok(is_locked)
+    }
+
+    /// Whether an invoice that belongs to no sale has this order's number, or is matched with its payment.
+    async fn has_unlinked_invoice(&self, sale: &Sale) -> Result<bool, Failure> {
+        let domain = json!([
+            ["move_type", "=", "out_invoice"],
+            ["state", "!=", "cancel"],
+            ["payment_state", "!=", "reversed"],
+            ["partner_id", "child_of", linked_id(&sale.record, "partner_id")],
+            ["line_ids", "not any", [["sale_line_ids", "!=", false]]],
+            "|",
+            "|",
+            ["invoice_origin", "=", sale.name()],
+            ["ref", "in", [sale.name(), sale.record.text("client_order_ref").unwrap_or(sale.name())]],
+            ["line_ids.matched_credit_ids.credit_move_id.move_id.ref", "=like", memo(&sale.record, "%")],
+        ]);
+        Ok(!self.api.search(DOCUMENT, domain, &["id"]).await?.is_empty())
     }
 
     async fn create_invoice(&self, sale: &Sale) -> Result<(), Failure> {
@@ -98,24 +118,36 @@ fn is_of_wizard(document: &Document) -> bool {
     document.kind == Kind::Invoice || (document.kind == Kind::Manual && document.is_from_sale)
 }
 
-fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
-    let books = &sale.books;
-    let ledger = &goal.ledger;
-    // Odoo offers the goods again once staff have reversed or cancelled an invoice, or work on it.
-    let is_taken_over = books.0.iter().any(|document| {
+/// Whether staff have reset, cancelled or reversed an invoice. The next one is then theirs to make and post.
+fn is_taken_over(books: &Books) -> bool {
+    books.0.iter().any(|document| {
         let reverses_goods = document.counts() && document.rows.iter().any(|row| !row.sale_lines.is_empty());
         if is_of_wizard(document) {
             document.was_posted && document.status != Status::Posted
         } else {
             document.kind == Kind::Manual && reverses_goods
         }
-    });
+    })
+}
+
+/// Odoo offers the goods of a deleted refund again, but staff are to reverse its credit note instead.
+fn credits_deleted_refund(goal: &Goal<'_>, books: &Books) -> bool {
+    let counts = |document: &&Document| match &document.kind {
+        Kind::Refund(refund_id) => goal.ledger.refund(refund_id).is_none(),
+        other => *other == Kind::Reversal,
+    };
+    books.counted().filter(counts).map(|document| document.sign() * document.total).sum::<Decimal>() < Decimal::ZERO
+}
+
+fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
+    let books = &sale.books;
+    let ledger = &goal.ledger;
     // With the policy *Delivered quantities*, Odoo would invoice the shipping line alone.
     let are_goods_final = has_shipped(ledger)
         && !ledger.has_unsettled_return()
         && (ledger.has_nothing_open() || ledger.balance().is_refunded_in_full());
     let is_ready = |line: &SaleLine| line.billable >= line.qty || (line.stock.is_some() && are_goods_final);
-    if is_taken_over || !sale.lines.iter().all(is_ready) {
+    if credits_deleted_refund(goal, books) || !sale.lines.iter().all(is_ready) {
         return false;
     }
     let offered = |line: &SaleLine| line.billable - books.invoiced(line.id);
