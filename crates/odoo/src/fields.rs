@@ -15,7 +15,7 @@ const REQUIRED: Fields = &[
     ("account.journal", "outbound_payment_method_line_ids type"),
     (
         "account.move",
-        "amount_total amount_untaxed currency_id fiscal_position_id invoice_date invoice_line_ids \
+        "amount_total amount_untaxed currency_id date fiscal_position_id invoice_date invoice_line_ids \
          invoice_origin line_ids move_type name narration partner_id payment_state posted_before ref reversed_entry_id \
          state",
     ),

@@ -185,7 +185,8 @@ on_postgres! {
         firm.expect("30.00 matched, -10.00 matched | 30.00, -10.00", &[]);
 
         assert_eq!(odoo.lines("date", "account_move WHERE move_type = 'entry'")[0], "2026-01-01");
-        assert_eq!(odoo.lines("invoice_date, date > '2025-12-31'", "account_move WHERE move_type = 'out_refund'"), ["2025-12-30 t"]);
+        let dates = "invoice_date, date = (SELECT date FROM account_move WHERE move_type = 'out_invoice')";
+        assert_eq!(odoo.lines(dates, "account_move WHERE move_type = 'out_refund'"), ["2025-12-30 t"]);
         assert_eq!(odoo.database.count("mail_message WHERE model = 'sale.order' AND body LIKE '%of 2025-12-30%locked period%'"), 2);
         assert_eq!(world.count("attempts WHERE detail LIKE '%locked period%'"), 2);
 

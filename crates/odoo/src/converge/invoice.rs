@@ -43,7 +43,14 @@ impl Session<'_> {
             }
         }
         while let Some(place) = next_credit_note(goal, settlement, &sale.books) {
-            is_locked |= self.post(goal, sale.id, &mut sale.books.0[place]).await?;
+            let invoiced_on = sale.books.invoices().filter_map(|invoice| invoice.day).min();
+            let note = &mut sale.books.0[place];
+            // It keeps the refund's date, but must not lower the revenue of a period before its invoice.
+            if let Some(day) = invoiced_on.filter(|day| note.day.is_some_and(|own| own < *day)) {
+                self.write(DOCUMENT, &[note.id], json!({"date": day}), "book the credit note with its invoice").await?;
+                note.day = Some(day);
+            }
+            is_locked |= self.post(goal, sale.id, note).await?;
         }
         Ok(is_locked)
     }
@@ -92,7 +99,7 @@ impl Session<'_> {
     /// Posts one draft. Given several credit notes, Odoo can set them off against the wrong invoices.
     async fn post(&self, goal: &Goal<'_>, sale_id: i64, draft: &mut Document) -> Result<bool, Failure> {
         let noun = if draft.kind == Kind::Invoice { "invoice" } else { "credit note" };
-        let day = draft.day.unwrap_or(self.options.sales.day(goal.delivery.now));
+        let day = *draft.day.get_or_insert(self.options.sales.day(goal.delivery.now));
         let is_locked = self.note_locked_period(sale_id, Journal::Sales, noun, day).await?;
         // A draft without a date gets today's, in this time zone.
         let post = json!({"ids": [draft.id], "context": {"tz": self.options.sales.zone().name()}});
