@@ -75,7 +75,7 @@ impl Session<'_> {
         let documents = newest(DOCUMENT, json!(["move_type", "in", CUSTOMER_DOCUMENTS]), "invoice_origin").await?;
         let mut names: BTreeSet<String> = documents.iter().flat_map(books::origins).map(str::to_owned).collect();
         if sees_payments {
-            let payments = newest(PAYMENT, json!(["payment_type", "=", "inbound"]), "memo").await?;
+            let payments = newest(PAYMENT, json!(["partner_type", "=", "customer"]), "memo").await?;
             names.extend(payments.iter().flat_map(payments::sale_names).map(str::to_owned));
         }
         Ok(names)

@@ -62,13 +62,21 @@ impl Ours {
                     was_booked,
                 });
             }
+            let ledger = ledger::load(db, tenant_id, &row)?;
+            // A payout is compared like a payment, under the name in its memo.
+            for entry in &ledger.refunds {
+                let Some(id) = entry.refund.external_refund_id.as_ref().or(entry.id.as_ref()) else { continue };
+                let name = format!("refund {id}");
+                let was_booked = last.is_some_and(|last| last.payments.iter().any(|booked| booked.name == name));
+                payments.push(OurPayment { name, amount: entry.refund.amount - entry.split.waived, was_booked });
+            }
             let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
             // An operator may have mapped a product since the poll began.
             let current = connection::find(db, tenant_id, Destination::Erp)?;
             let facts = Facts {
                 mappings: current.as_ref().unwrap_or(erp).read_mappings()?,
                 order_id: row.order_id.clone(),
-                ledger: ledger::load(db, tenant_id, &row)?,
+                ledger,
                 erased: row.erased_at.is_some(),
                 is_current: backlog != Backlog::Pending,
                 payments,

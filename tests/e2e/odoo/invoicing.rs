@@ -98,6 +98,8 @@ on_postgres! {
         firm.refund(&order_id, "1", "11.90", 1).await;
         firm.settle().await;
         firm.tenant.press("account.payment", "action_draft");
+        firm.settle().await;
+        assert_eq!(world.count("issues WHERE code = 'payment_differs'"), 1, "{}", firm.failures());
         firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         firm.settle().await;
         assert_eq!(firm.tenant.documents(), "41.65 -11.90");

@@ -1,4 +1,4 @@
-//! The booked payments of polled sales. Only the memo links a payment to its sale.
+//! The booked payments and payouts of polled sales. Only the memo links a payment to its sale.
 
 use connector::Failure;
 use connector::erp::changes::BookedPayment;
@@ -31,11 +31,10 @@ impl Session<'_> {
     }
 
     pub(super) async fn payments_of(&self, sales: &[&Json]) -> Result<Payments, Failure> {
-        let mut domain = vec![json!(["payment_type", "=", "inbound"])];
+        let mut domain = vec![json!(["partner_type", "=", "customer"])];
         domain.extend(sales.iter().skip(1).map(|_| json!("|")));
         domain.extend(sales.iter().map(|sale| json!(["memo", "=like", memo(sale, "%")])));
-        let fields =
-            json!({"memo": {}, "state": {}, "amount": {}, "partner_id": {"fields": {"commercial_partner_id": {}}}});
+        let fields = json!({"memo": {}, "state": {}, "amount": {}, "payment_type": {}, "partner_id": {"fields": {"commercial_partner_id": {}}}});
         let (records, _) = self.read_nested(PAYMENT, &domain.into(), &fields, None).await?;
         Ok(Payments { external_ids: self.names_of(PAYMENT, &ids(&records)).await?, records })
     }
@@ -50,6 +49,10 @@ impl Payments {
         let mut booked: Vec<BookedPayment> = Vec::new();
         for record in &self.records {
             let Some(in_memo) = record.text("memo").and_then(|memo| memo.strip_prefix(&prefix)) else { continue };
+            // Staff may give a payout the memo of the payment that it returns.
+            if record.text("payment_type") == Some("outbound") && !in_memo.starts_with("refund ") {
+                continue;
+            }
             let external_id = id(record, &["id"]).and_then(|id| self.external_ids.text(&id.to_string()));
             let name = external_id.and_then(|name| ExternalId::part_after(name, &ours));
             let name = name.unwrap_or_else(|| in_memo.to_owned());

@@ -33,6 +33,7 @@ enum Role {
 enum Status {
     Draft,
     Posted,
+    /// Staff have cancelled it, or reset it to a draft.
     Cancelled,
 }
 
@@ -114,8 +115,14 @@ impl Session<'_> {
         let mut records = self.api.search(PAYMENT, domain, FIELDS).await?;
         records.sort_by_key(|record| value::id(record, &["id"]));
         let names = self.names_of(PAYMENT, &ids(&records)).await?;
+        let mut reset = Vec::new();
+        if records.iter().any(|record| state(record) == "draft") {
+            let was_posted = json!([["id", "in", ids(&records)], ["move_id.posted_before", "=", true]]);
+            reset = ids(&self.api.search(PAYMENT, was_posted, &["id"]).await?);
+        }
         let payment = |record: &Json| {
-            let name = names.text(&value::id(record, &["id"])?.to_string()).unwrap_or_default();
+            let id = value::id(record, &["id"])?;
+            let name = names.text(&id.to_string()).unwrap_or_default();
             let part = |kind| ExternalId::part_after(name, &[self.tenant, kind, &goal.delivery.reference]);
             let role = match part("payout") {
                 Some(refund_id) => Role::Payout(refund_id),
@@ -124,8 +131,8 @@ impl Session<'_> {
                 None => (record.text("payment_type") == Some("outbound")).then_some(Role::Manual)?,
             };
             let status = match state(record) {
-                "draft" => Status::Draft,
-                "canceled" | "rejected" => Status::Cancelled,
+                "draft" if !reset.contains(&id) => Status::Draft,
+                "draft" | "canceled" | "rejected" => Status::Cancelled,
                 _ => Status::Posted,
             };
             Some(Payment {
