@@ -4,13 +4,14 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
-use order_service::connectors::settlement;
+use order_service::connectors::settlement::{self, Bookkeeping};
+use order_service::db::rfc3339;
 use order_service::id::TenantId;
 use order_service::store::connection::{Destination, find};
 use order_service::workers::erp_sync::ErpPoller;
 
 use super::reconcile::{self, Reconcile};
-use super::{CliError, connection, open_existing};
+use super::{CliError, connection, open_existing, report};
 
 mod options;
 
@@ -47,13 +48,29 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     match command {
         Command::Set(Set { tenant, erp }) => {
             let mut wanted = erp.connection(&tenant)?;
-            let previous = find(&mut db, &tenant, Destination::Erp)?.map(|previous| previous.options);
-            wanted.options = settlement::with_start(wanted.options, &previous.unwrap_or_default(), db.now()?);
+            let previous =
+                find(&mut db, &tenant, Destination::Erp)?.map(|previous| previous.options).unwrap_or_default();
+            wanted.options = settlement::with_start(wanted.options, &previous, db.now()?);
             connection::set(config, &mut db, &wanted)?;
+            print_bookkeeping(Bookkeeping::read(&previous), Bookkeeping::read(&wanted.options));
             ErpPoller::renew_key(&mut db, &tenant)?;
         }
         Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Erp)?,
         Command::Reconcile(_) => unreachable!("handled above"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Each `erp set` replaces all options, so a forgotten one must not end in silence.
+fn print_bookkeeping(old: Bookkeeping, new: Bookkeeping) {
+    for (option, old, new) in [
+        ("--invoice", old.invoice_since, new.invoice_since),
+        ("--pay-out-refunds", old.pay_out_since, new.pay_out_since),
+    ] {
+        match (old, new) {
+            (_, Some(since)) => report(format!("{option} covers what happens from {} on", rfc3339(since))),
+            (Some(_), None) => report(format!("{option} is now off; if it is set again, it starts anew")),
+            (None, None) => {}
+        }
+    }
 }

@@ -30,7 +30,7 @@ const KIND: Kind = Kind::Erp(MessageType::OrderSettled);
 /// When the parts of an order were recorded. What precedes an option stays with staff.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// The order's first parcel, else its first payment, else the order itself.
+    /// The order's last parcel of ordered goods, else its first payment, else the order itself.
     pub began_at: Timestamp,
     /// Its refunds.
     pub refunds: Vec<RecordedRefund>,
@@ -179,7 +179,11 @@ impl Compared<'_> {
         let shipments = shipment::of_orders(db, tenant_id, &[&order.order_id])?;
         let payments = payment::of_order(db, tenant_id, &order.order_id)?;
         let first_payment = payments.iter().min_by_key(|payment| payment.created_at);
-        let shipped_at = shipments.iter().map(|shipment| shipment.created_at).min();
+        // A replacement lists no goods, and nor does any parcel of an order without line ids.
+        let with_goods =
+            shipments.iter().zip(shipment::read(&shipments)?).filter(|(_, parcel)| !parcel.items.is_empty());
+        let first = shipments.iter().map(|row| row.created_at).min();
+        let shipped_at = with_goods.map(|(row, _)| row.created_at).max().or(first);
         let recorded = |row: RefundRow| RecordedRefund {
             // The desk records neither a refund's external id nor a first payment.
             is_of_shop: row.external_refund_id.is_some()
