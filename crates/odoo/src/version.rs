@@ -341,3 +341,38 @@ fn newer_value(model: &str, field: &str, value: &Json) -> Option<Json> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use model::json::{self, Json};
+    use serde_json::{Value, json};
+
+    use super::{Dialect, Version};
+
+    const RECORDINGS: [&str; 2] =
+        [include_str!("../../../tests/payloads/odoo/17.json"), include_str!("../../../tests/payloads/odoo/18.json")];
+
+    fn exact(value: &Value) -> Json {
+        json::parse_response(&value.to_string()).expect("it is JSON")
+    }
+
+    #[test]
+    fn calls_become_those_that_odoo_accepted_and_results_those_of_19() {
+        for recording in RECORDINGS {
+            let recording: Value = serde_json::from_str(recording).unwrap();
+            let responses = &recording["responses"];
+            let mut dialect = Dialect::new(Version::read(&exact(&responses["version_info"])).unwrap());
+            for model in Dialect::probes().into_keys() {
+                dialect.learn(model, &exact(&responses[format!("{model}/fields_get")]["result"]));
+            }
+            for call in recording["calls"].as_array().unwrap() {
+                let (model, method) = call["call"].as_str().unwrap().split_once('/').unwrap();
+                assert_eq!(json!(dialect.call(model, method, call["arguments"].clone())), call["sent"]);
+                let mut result = exact(&call["result"]);
+                dialect.result(model, &mut result);
+                let expected = exact(call.get("translated").unwrap_or(&call["result"]));
+                assert_eq!(result.canonical(), expected.canonical(), "{}", dialect.version);
+            }
+        }
+    }
+}

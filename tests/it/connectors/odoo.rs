@@ -9,6 +9,8 @@ mod customers;
 mod lookup;
 mod money;
 mod refunds;
+mod requests;
+mod versions;
 
 use super::sales::{self, delivery, name_of, small, submit_order};
 use support::odoo::{FakeOdoo, OPTIONS};

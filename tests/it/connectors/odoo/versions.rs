@@ -1,0 +1,123 @@
+//! Other versions than 19: JSON-RPC against responses recorded from 17 and 18, and what is known of
+//! 20. The translation of fields is tested in the crate, with the same recordings.
+
+use order_service::connectors::{Failure, Gateway};
+use serde_json::{Value, json};
+
+use super::{connection, created, gateway, orders};
+use crate::connectors::sales::{self, name_of, small};
+use support::erp::{Request, http_response};
+use support::odoo::{FakeOdoo, Odoo};
+use support::relay::SECRET;
+use support::scripted::{Behaviour, Scripted};
+
+const ODOO_17: &str = include_str!("../../../payloads/odoo/17.json");
+const ODOO_18: &str = include_str!("../../../payloads/odoo/18.json");
+const OPTIONS: &str = r#"{"database":"shop","login":"service"}"#;
+const LOOKUP: &str = "ir.model.data/check_object_reference";
+
+/// Replays responses by the name of their call. What it has none for goes to an Odoo 19.
+#[derive(Default)]
+struct Replay {
+    responses: Value,
+    upgraded: Odoo,
+}
+
+impl Behaviour for Replay {
+    fn name(request: &Request) -> String {
+        request.path.trim_start_matches("/jsonrpc?").trim_start_matches("/web/webclient/").to_owned()
+    }
+
+    fn execute(&mut self, request: &Request) -> String {
+        match self.responses.get(Self::name(request)) {
+            Some(response) => http_response(200, "", &response.to_string()),
+            None => self.upgraded.execute(request),
+        }
+    }
+
+    fn rejection(name: &str) -> String {
+        Odoo::rejection(name)
+    }
+
+    fn not_found() -> String {
+        Odoo::not_found()
+    }
+}
+
+fn replay(recording: &str) -> (Scripted<Replay>, Box<dyn Gateway>) {
+    let odoo = Scripted::<Replay>::start();
+    odoo.with(|odoo| odoo.responses = serde_json::from_str::<Value>(recording).expect("JSON")["responses"].take());
+    let gateway = sales::gateway(&sales::connection("odoo", &format!("http://{}", odoo.address()), OPTIONS));
+    (odoo, gateway)
+}
+
+#[actix_web::test]
+async fn errors_with_status_200_are_classified_by_name() {
+    for recording in [ODOO_17, ODOO_18] {
+        for (call, error, meaning, text) in [
+            ("res.users/authenticate", "wrong login", "unauthorized", "--login service"),
+            ("res.users/authenticate", "wrong database", "not delivered", "does the database 'shop' exist"),
+            (LOOKUP, "wrong key", "unauthorized", SECRET.0),
+            (LOOKUP, "missing right", "misconfigured", "lacks a permission"),
+            ("sale.order/default_get", "missing model", "misconfigured", "the ERP has no sale.order"),
+            (LOOKUP, "rejection", "unreachable", "rejected the lookup"),
+        ] {
+            let (odoo, gateway) = replay(recording);
+            odoo.with(|odoo| odoo.responses[call] = odoo.responses[error].clone());
+            let failure = gateway.find(&created(&small(1))).await.expect_err(error);
+            assert!(name_of(&failure) == meaning && failure.to_string().contains(text), "{error}: {failure:?}");
+        }
+    }
+}
+
+#[actix_web::test]
+async fn a_proxys_response_is_no_success_and_reveals_no_key() {
+    let (odoo, gateway) = replay(ODOO_18);
+    let quoted = json!({"name": "builtins.TypeError", "message": format!("bad request: {}", SECRET.1)});
+    for (response, text) in [(json!({}), "does not show"), (json!({"jsonrpc": "2.0", "error": quoted}), "[API key]")] {
+        odoo.with(|odoo| odoo.responses[LOOKUP] = response);
+        let failure = gateway.find(&created(&small(1))).await.expect_err(text).to_string();
+        assert!(failure.contains(text) && !failure.contains(SECRET.1), "{failure}");
+    }
+}
+
+#[actix_web::test]
+async fn an_upgrade_of_odoo_needs_no_new_settings() {
+    let (odoo, gateway) = replay(ODOO_17);
+    let of_18 = serde_json::from_str::<Value>(ODOO_18).expect("JSON")["responses"].take();
+    for (upgrade, logins) in [(None, 1), (None, 1), (Some(of_18), 2), (Some(Value::Null), 2)] {
+        if let Some(responses) = upgrade {
+            odoo.with(|odoo| odoo.responses = responses);
+        }
+        assert_eq!((gateway.link("web/1").await, odoo.requests("res.users/authenticate")), (Ok(None), logins));
+    }
+    assert_eq!(odoo.requests(&format!("/json/2/{LOOKUP}")), 1);
+}
+
+#[actix_web::test]
+async fn check_says_what_a_version_lacks() {
+    let odoo = FakeOdoo::start();
+    odoo.with(|odoo| odoo.missing_field = Some("printed"));
+    for (version, options, said) in [
+        ("16.0", OPTIONS, "Odoo 16.0 is too old; the service needs Odoo 17 or later"),
+        ("saas~18.3", support::odoo::OPTIONS, "repeat 'erp set' with --login"),
+        ("21.0", OPTIONS, "hides them from the API user: stock.picking.printed"),
+    ] {
+        odoo.with(|odoo| odoo.version = Some(version));
+        let checked = sales::gateway(&connection(&odoo, options)).ping(created(&small(1)).now).await;
+        assert!(matches!(&checked, Err(Failure::Misconfigured(text)) if text.ends_with(said)), "{checked:?}");
+    }
+}
+
+#[actix_web::test]
+async fn odoo_20_gets_a_warning_and_sells_by_weight() {
+    let odoo = FakeOdoo::start();
+    odoo.with(|odoo| (odoo.version, odoo.missing_field) = (Some("20.0"), Some("rounding")));
+    let gateway = gateway(&odoo);
+    assert!(
+        gateway.choices().await.expect("it responds")[0].starts_with("warning: the service is tested up to Odoo 19")
+    );
+    let order = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "COFFEE", "qty": 250, "unit": "GRM"}]});
+    gateway.send(&created(&order)).await.expect("it is created");
+    assert_eq!(orders(&odoo)[0]["sent"][1][0]["order_line/product_uom_qty"], "0.25");
+}
