@@ -32,10 +32,24 @@ impl Session<'_> {
         })?;
         self.check_rights().await?;
         self.check_fields().await?;
+        self.check_sender().await?;
         self.check_setup().await?;
         let company = self.company().await?;
         let name = company.text("name").unwrap_or_default();
         Ok(format!("{version} is reachable: {name}, and the key may write orders"))
+    }
+
+    async fn check_sender(&self) -> Result<(), Failure> {
+        if !self.api.needs_sender().await? {
+            return Ok(());
+        }
+        let user = self.api.call_read_only("res.users", "context_get", &json!({})).await?.done("the API user")?;
+        let with_address = json!([["id", "=", value::id(&user, &["uid"])], ["email", "!=", false]]);
+        if self.api.search("res.users", with_address, &["id"]).await?.is_empty() {
+            let text = "Odoo would reject the notes about payments and edits; give the API user an e-mail address";
+            return Err(Failure::Misconfigured(text.to_owned()));
+        }
+        Ok(())
     }
 
     /// A missing accounting permission is a conflict of this message only, so orders continue.

@@ -2,7 +2,7 @@
 //! its calls are translated here for 17 and 18.
 //!
 //! A difference in the data is recognised by Odoo's fields, which also fits the intermediate
-//! versions of Odoo Online. The number decides only the protocol, two methods and a URL.
+//! versions of Odoo Online. The number decides only what no field shows.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -135,6 +135,11 @@ impl Api {
             ));
         }
         Ok(advice)
+    }
+
+    /// Whether Odoo rejects the notes of a user who has no e-mail address.
+    pub(super) async fn needs_sender(&self) -> Result<bool, Failure> {
+        Ok(self.version().await?.major < 19)
     }
 
     /// Reads units, each with the decimal places of its quantities. Since Odoo 20 a unit has no

@@ -160,6 +160,9 @@ async fn check_finds_settings_that_would_make_orders_fail() {
     ] {
         assert!(text.contains(problem), "{problem}: {text}");
     }
+    write(&odoo, "res.users", odoo.id("res_users WHERE login = 'service'"), &json!({"email": false}));
+    let text = check(json!({})).await.expect_err("the problems remain").to_string();
+    assert_eq!(text.contains("give the API user an e-mail address"), Odoo::version() < 19, "{text}");
 }
 
 #[actix_web::test]
