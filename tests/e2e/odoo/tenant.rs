@@ -108,7 +108,7 @@ impl<'a> Tenant<'a> {
     /// it notices a new change.
     pub fn age_changes(&self) {
         for table in ["sale_order", "stock_picking", "account_move", "account_payment"] {
-            let age = format!("UPDATE {table} SET write_date = '2020-01-01' WHERE write_date > '2020-01-01'");
+            let age = format!("UPDATE public.{table} SET write_date = '2020-01-01' WHERE write_date > '2020-01-01'");
             self.odoo.database.execute(&age);
         }
     }
