@@ -133,7 +133,12 @@ on_postgres! {
         let warehouse = shop.tenant.odoo.id("stock_warehouse");
         shop.tenant.odoo.staff("stock.warehouse/write", &json!({"ids": [warehouse], "vals": {"delivery_steps": "pick_ship"}}));
         shop.buy(&[(MUG, 3)]).await;
-        shop.ship(3).await;
+        // Nothing is picked yet, although Odoo 17 has both steps from the start.
+        shop.set_status("on-hold").await;
+        shop.expect("draft 43.60", &["goods_stopped"]);
+        shop.set_status("processing").await;
+        shop.tenant.validate(shop.tenant.odoo.id("stock_picking WHERE name LIKE '%PICK%'"), 3, "JD1");
+        shop.settle().await;
         shop.expect_agreement();
         shop.edit(&[(MUG, 2)]).await;
         shop.refund("12.90", &[]).await;

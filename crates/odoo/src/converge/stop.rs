@@ -43,7 +43,9 @@ impl Session<'_> {
         self.warn(open.iter().collect(), Warning::Stopped, Some(reason)).await?;
         let ids: Vec<i64> = open.iter().map(|delivery| delivery.id).collect();
         // Odoo would not make the later step of a route again, and a vendor would ship anyway.
-        let chained = json!([["picking_id", "in", ids], ["move_orig_ids", "!=", false]]);
+        // A route whose steps are all still open is made again as a whole.
+        let begun = json!(["|", ["picking_id", "not in", ids], ["location_id.usage", "!=", "internal"]]);
+        let chained = json!([["picking_id", "in", ids], ["move_orig_ids", "any", begun]]);
         if open.iter().any(Delivery::is_drop_shipped) || !self.api.search(MOVE, chained, &["id"]).await?.is_empty() {
             let names: Vec<&str> = open.iter().filter_map(|delivery| delivery.record.text("name")).collect();
             return Err(Failure::Rejected(format!(
