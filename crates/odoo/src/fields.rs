@@ -15,9 +15,9 @@ const REQUIRED: Fields = &[
     ("account.journal", "outbound_payment_method_line_ids type"),
     (
         "account.move",
-        "amount_total amount_untaxed currency_id date fiscal_position_id invoice_date invoice_line_ids \
-         invoice_origin line_ids move_type name narration partner_id payment_state posted_before ref reversed_entry_id \
-         state",
+        "amount_total amount_untaxed commercial_partner_id currency_id date fiscal_position_id invoice_date \
+         invoice_line_ids invoice_origin line_ids move_type name narration partner_id payment_state posted_before ref \
+         reversed_entry_id state",
     ),
     (
         "account.move.line",
@@ -37,11 +37,12 @@ const REQUIRED: Fields = &[
     ("res.company", "account_sale_tax_id country_code currency_id name tax_calculation_rounding_method"),
     ("res.country", "code"),
     ("res.country.state", "code country_id name"),
+    ("res.currency", "decimal_places"),
     ("res.lang", "code"),
     (
         "res.partner",
-        "city comment country_code country_id email email_normalized is_company lang name parent_id phone ref \
-         state_id street street2 type vat zip",
+        "city comment commercial_partner_id country_code country_id email email_normalized is_company lang \
+         name parent_id phone ref state_id street street2 type vat zip",
     ),
     ("sale.advance.payment.inv", "advance_payment_method sale_order_ids"),
     (
@@ -52,13 +53,14 @@ const REQUIRED: Fields = &[
     ),
     (
         "sale.order.line",
-        "discount display_type move_ids name order_id price_total price_unit product_id product_type \
-         product_uom_id product_uom_qty qty_delivered qty_to_invoice state tax_ids technical_price_unit",
+        "discount display_type is_downpayment move_ids name order_id price_total price_unit product_id \
+         product_type product_uom_id product_uom_qty qty_delivered qty_invoiced qty_to_invoice state tax_ids \
+         technical_price_unit",
     ),
     ("stock.location", "usage"),
     (
         "stock.move",
-        "location_dest_usage location_final_id location_id location_usage move_orig_ids \
+        "location_dest_usage location_final_id location_id location_usage move_dest_ids move_orig_ids \
          origin_returned_move_id picking_id product_id product_uom_qty quantity sale_line_id state",
     ),
     (
