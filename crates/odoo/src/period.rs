@@ -45,7 +45,9 @@ impl Session<'_> {
         if let Reply::Done(known) = self.api.call_read_only("res.company", "fields_get", &query).await? {
             fields.retain(|field| known.get(field).is_some());
         }
-        let companies = self.api.search("res.company", json!([]), &fields).await?;
+        // An administrator sees every company.
+        let own = json!([["id", "=", self.api.company_id().await?]]);
+        let companies = self.api.search("res.company", own, &fields).await?;
         Ok(fields.iter().filter_map(|field| companies.first()?.text(field)?.parse().ok()).max())
     }
 }
