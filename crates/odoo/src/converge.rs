@@ -16,6 +16,7 @@ use rust_decimal::Decimal;
 use super::{SALE, Session, gone, is_draft, not_visible};
 
 mod books;
+mod bundles;
 mod correction;
 mod credit_notes;
 mod credits;
@@ -158,6 +159,7 @@ impl Session<'_> {
         self.follow_details(&goal, &mut sale, &mut problems).await?;
         self.follow_goods(&goal, &mut sale, &mut problems).await?;
         details::check_address(&goal, &sale, &mut problems);
+        self.check_bundles(&goal, &sale, &mut problems);
 
         // Last, so that finding a refund's credit note proves the other steps.
         let credited = self.follow_credits(&goal, &sale, &mut problems).await;

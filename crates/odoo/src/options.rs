@@ -27,6 +27,16 @@ pub(super) struct Options {
     #[arg(long, value_name = "CODE")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bundle_sku: Option<String>,
+    /// The code of a bundle that lies ready in the warehouse, so that its parts are not shipped as
+    /// well; may be repeated.
+    #[arg(long = "set-sku", value_name = "CODE")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) set_skus: Vec<String>,
+    /// The code of a bundle whose stock is only its box, so that its parts are shipped with it; may
+    /// be repeated.
+    #[arg(long = "box-sku", value_name = "CODE")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) box_skus: Vec<String>,
     /// The customers that an order may be assigned to by its e-mail address.
     #[arg(long, value_enum, default_value_t)]
     #[serde(default, skip_serializing_if = "EmailMatch::is_own")]

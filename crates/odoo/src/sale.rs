@@ -16,7 +16,7 @@ use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
 use super::api::Row;
-use super::bundle::{Role, Roles, is_free};
+use super::bundle::{Role, Roles, is_free, note};
 use super::catalogue::{Catalogue, Product, Units};
 use super::customer::Buyer;
 use super::delivery::instructions;
@@ -138,7 +138,8 @@ impl Mapping<'_> {
         let text = [Some(named.to_owned()), attributes(line)].into_iter().flatten().collect::<Vec<_>>().join("\n");
         let product = match line_id.as_ref().and_then(|id| self.roles.get(id)) {
             Some(Role::Covered) if is_free(line) => {
-                return Ok(vec![("order_line/display_type", "line_note".to_owned()), ("order_line/name", text)]);
+                let note = note(self.order, line, text);
+                return Ok(vec![("order_line/display_type", "line_note".to_owned()), ("order_line/name", note)]);
             }
             Some(Role::Covered) => self.bundle_service(line)?,
             Some(Role::Unfit(why)) => return Err(Failure::no_product(line, why.clone())),

@@ -68,14 +68,16 @@ on_postgres! {
     async fn a_bundle_ships_its_goods_once(world: World) {
         let tenant = Tenant::of(&world);
         let mut connected = connection(&tenant.odoo, tenant.proxy.address());
-        connected.options = connected.options.replacen('{', r#"{"bundleSku":"BUNDLE","#, 1);
+        connected.options = connected.options.replacen('{', r#"{"bundleSku":"BUNDLE","setSkus":["STOCKED"],"boxSkus":["BOX"],"#, 1);
         set(&world, &connected);
         tenant.create("product.product", &json!({"name": "Bundle", "default_code": "BUNDLE", "type": "service", "invoice_policy": "order"}));
         let mug = json!(tenant.odoo.id("product_product WHERE default_code = 'MUG-01'"));
         let cup = tenant.create_goods("CUP");
         let pair = tenant.create_kit("PAIR", &[(&mug, 2)]);
         tenant.create_kit("KIT", &[(&pair, 1), (&cup, 1)]);
-        tenant.create_goods("STOCKED");
+        for code in ["STOCKED", "BOX", "UNDECLARED"] {
+            tenant.create_goods(code);
+        }
 
         let parts = "CUP 2, MUG-01 4";
         for (number, sku, prices, to_ship) in [
@@ -83,6 +85,7 @@ on_postgres! {
             ("kit-with-priced-parts", "KIT", [0, 60, 40], parts),
             ("kit-with-an-extra", "PAIR", [60, 0, 40], parts),
             ("stocked", "STOCKED", [100, 0, 0], "STOCKED 2"),
+            ("box", "BOX", [100, 0, 0], "BOX 2, CUP 2, MUG-01 4"),
             ("unknown", "NONE", [100, 0, 0], parts),
             ("unknown-and-free", "NONE", [0, 60, 40], parts),
         ] {
@@ -107,8 +110,30 @@ on_postgres! {
         let mut three_mugs = bundles("other", "KIT", 1, [100, 0, 0]);
         three_mugs["items"][1]["qty"] = json!(3);
         tenant.order("other", three_mugs).await;
+        let mut no_cup = bundles("no-cup", "KIT", 1, [100, 0, 0]);
+        no_cup["items"].as_array_mut().expect("a list").pop();
+        tenant.order("no-cup", no_cup).await;
+        tenant.order("undeclared", bundles("undeclared", "UNDECLARED", 1, [0, 60, 40])).await;
         tenant.relay.drain(&world).await;
-        assert_eq!((world.count("attempts WHERE detail LIKE '%has 3 of MUG-01%kit 2%'"), tenant.to_ship()), (1, String::new()));
+        let rejected = |text: &str| world.count(&format!("attempts WHERE outcome = 'refused' AND detail LIKE '%{text}%'"));
+        assert_eq!(["has 3 of%MUG-01%kit 2", "has 0 of%CUP%kit 1", "--box-sku UNDECLARED"].map(rejected), [1; 3]);
+        assert_eq!(tenant.to_ship(), "");
+
+        // Odoo cannot follow a change of one part.
+        let kit = tenant.order("refunded", bundles("refunded", "KIT", 1, [0, 60, 40])).await;
+        let mut edited = bundles("edited", "STOCKED", 1, [100, 0, 0]);
+        let stocked = tenant.order("edited", edited.clone()).await;
+        tenant.relay.drain(&world).await;
+        let refund = json!({"orderId": kit, "amount": "47.60", "currency": "EUR", "items": [{"lineId": "cup", "qty": 1}]});
+        tenant.shop.post("/v1/refunds", "cup", &refund).await.expect(201);
+        tenant.proxy.lose_response_to("account.move/load");
+        edited["items"][1]["qty"] = json!(1);
+        tenant.submit::<AmendOrder>(&stocked, &edited).await;
+        tenant.relay.drain(&world).await;
+        for text in ["have it taken out", "have it repacked"] {
+            assert_eq!((rejected(text) > 0, tenant.odoo.database.count(&format!("stock_picking WHERE note LIKE '%{text}%'"))), (true, 1), "{text}");
+        }
+        assert_eq!(world.count("outbox WHERE state = 'parked' AND kind = 'refund.created'"), 1);
     }
 
     async fn a_paid_order_of_a_new_customer_takes_14_requests(world: World) {

@@ -49,6 +49,12 @@ impl Session<'_> {
             return Ok(None);
         }
         let sale = self.sale_of(&goal).await?;
+        // Only sending it again reports a refunded part of a set.
+        let mut problems = Problems::default();
+        self.check_bundles(&goal, &sale, &mut problems);
+        if problems.text().is_some() {
+            return Ok(None);
+        }
         let note = sale.books.note_of(entry).filter(|note| note.total == entry.credited() && !is_void(&goal, &sale));
         Ok(note.map(|note| Receipt::already_there(note.number.clone())))
     }

@@ -187,18 +187,22 @@ impl Session<'_> {
     pub(super) async fn master_data(&self, goal: &Goal<'_>, sale: &Sale, order: &Order) -> Result<MasterData, Failure> {
         let mut products = catalogue::products(&self.api, order, self.options).await?;
         let mut roles = self.bundle_roles(order, &products).await?;
-        for (line, sold) in goal.order.items.iter().zip(self.pair(&goal.order, sale)) {
+        let pairs: Vec<_> = goal.order.items.iter().zip(self.pair(&goal.order, sale)).collect();
+        for &(line, sold) in &pairs {
             let Some(sold) = sold else { continue };
             let code = self.options.sales.skus.code_of(line).map(str::to_owned);
             let line_id = line.line_id.clone().unwrap_or_default();
-            if self.options.bundle_sku.as_ref().is_some_and(|code| sold.has_code(code)) {
+            if self.is_bundle_service(sold) {
                 roles.insert(line_id, Role::Covered);
                 // A refund of money alone takes the line's code, and not its id.
                 let unknown = code.filter(|code| !products.contains_key(code));
                 products.extend(unknown.map(|code| (code, vec![sold.product.clone()])));
             } else {
                 // A line that was sold as goods stays so, but an edit has to fit the kit again.
-                roles.retain(|id, role| *id != line_id || matches!(role, Role::Unfit(_)));
+                let is_unfit = matches!(roles.get(&line_id), Some(Role::Unfit(_)));
+                if !is_unfit || self.covered_parts(line, &pairs).is_empty() {
+                    roles.remove(&line_id);
+                }
                 products.extend(code.map(|code| (code, vec![sold.product.clone()])));
             }
         }
