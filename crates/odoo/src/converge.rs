@@ -218,12 +218,10 @@ impl Session<'_> {
         if sale.is_cancelled() { Err(not_visible()) } else { Ok(()) }
     }
 
-    /// Makes the lines and the open deliveries those of the ledger. A cancelled sale stays as it is.
+    /// Makes the lines and the open deliveries those of the ledger. A cancelled sale stays as it is:
+    /// the poll follows or reports its cancellation.
     async fn follow_goods(&self, goal: &Goal<'_>, sale: &mut Sale, problems: &mut Problems) -> Result<(), Failure> {
         if sale.is_cancelled() {
-            if goal.covers_all_lines() && goal.ledger.stop() != Some(Stop::Cancelled) {
-                problems.add("the sale is cancelled".to_owned());
-            }
             return Ok(());
         }
         problems.catch(self.follow_stop(goal, sale).await)?;

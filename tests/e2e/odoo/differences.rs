@@ -126,6 +126,8 @@ on_postgres! {
         shop.buy(&[(MUG, 1)]).await;
         shop.ship(1).await;
         shop.tenant.press("sale.order", "action_cancel");
+        shop.set_status("on-hold").await;
+        assert_eq!(world.count("issues WHERE code = 'change_rejected'"), 0);
         shop.set_status("cancelled").await;
         shop.take_back().await;
         shop.expect("cancel 17.80", &["paid_not_refunded"]);

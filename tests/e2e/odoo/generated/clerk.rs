@@ -18,8 +18,7 @@ use support::relay::relay_config;
 use support::world::TENANT;
 
 /// These come first, because they decide whether goods may leave.
-const URGENT: [&str; 5] =
-    ["change_rejected", "cancel_rejected", "refunded_but_shipped", "goods_stopped", "payment_due"];
+const URGENT: [&str; 4] = ["cancel_rejected", "refunded_but_shipped", "goods_stopped", "payment_due"];
 
 fn whole(number: Decimal) -> i64 {
     number.try_into().expect("it is small")
@@ -28,9 +27,9 @@ fn whole(number: Decimal) -> i64 {
 /// Works on one issue. Returns whether there was any.
 pub async fn follow_advice(play: &mut Play<'_>) -> bool {
     let open = play.rows("code, issue_id", "issues WHERE state = 'open' AND");
-    let Some(issue) = open.iter().min_by_key(|issue| !URGENT.iter().any(|code| issue["code"] == *code)) else {
-        return false;
-    };
+    // Closing an issue can close the order's others with it, so that comes last.
+    let rank = |issue: &&Value| (issue["code"] == "change_rejected", !URGENT.iter().any(|code| issue["code"] == *code));
+    let Some(issue) = open.iter().min_by_key(rank) else { return false };
     let [code, issue_id] = ["code", "issue_id"].map(|column| issue[column].as_str().expect("text"));
     let (ledger, comparison) = order_page(play);
     if let Some((advice, difference)) = comparison.and_then(|comparison| advised(code, &comparison, &ledger)) {
