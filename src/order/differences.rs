@@ -34,7 +34,7 @@ pub(crate) const CAUSES: &[IssueCode] = &[
 ];
 
 /// Whether an open issue can be the reason for a difference with this code. Goods that are about to
-/// leave, and the sale's state, wait for nothing.
+/// leave, and the sale's state, wait for no other subject.
 fn explains(cause: &Issue, code: IssueCode) -> bool {
     use IssueCode as C;
     let changes = &cause.params.changes;
@@ -42,6 +42,8 @@ fn explains(cause: &Issue, code: IssueCode) -> bool {
         // An ERP that invoices what is delivered credits a return by itself.
         C::GoodsReturned => code == C::NetSaleDiffers,
         C::PaymentMismatch | C::PaymentNotSent => code == C::PaymentDiffers,
+        // An amendment without changes was to stop or release the goods.
+        C::ChangeRejected if changes.is_empty() => code == C::DeliveryDiffers,
         C::ChangeRejected if !changes.iter().any(decision::is_of_lines) => false,
         other => CAUSES.contains(&other) && matches!(code, C::ShortDelivery | C::ExcessDelivery | C::NetSaleDiffers),
     }
@@ -255,7 +257,10 @@ impl Advice {
                 "The order waits for its payment in the shop, but the ERP has released its goods. If the money has \
                  arrived, mark the order as paid in the shop. If not, stop the goods or collect it."
             }
-            Advice::StopDelivery => "The order may not ship, but the ERP has an open delivery. Cancel that delivery.",
+            Advice::StopDelivery => {
+                "The order may not ship, but the ERP has an open delivery. Cancel that delivery, or have it held back \
+                 if its goods are already picked or ordered."
+            }
             Advice::ReleaseDelivery => {
                 "The order may ship, but the ERP holds its goods back. Confirm the sale or make its delivery there, \
                  or cancel the order."
