@@ -35,23 +35,27 @@ crate::token_enum! {
         Take = "take",
         /// Close the issue, because it was handled manually.
         Done = "done",
+        /// Accept the order's differences from the ERP.
+        Accept = "accept",
     }
 }
 
 crate::body! {
     /// The body of the command.
-    #[rules(require_reason_for_done)]
+    #[rules(require_reason_to_close)]
     struct DeliveryResolution {
         /// `again`: process the event again, after fixing the cause. `take`: import an order whose
-        /// purchase was in doubt. `done`: close the issue.
+        /// purchase was in doubt. `done`: close the issue; differences from the ERP stay open if it has
+        /// other causes too. `accept`: close only those differences.
         outcome: DeliveryAction,
-        /// What was done, for the audit log. Required with `done`.
+        /// What was done, for the audit log. Required with `done` and `accept`.
         reason: Option<Text<1, 500>>,
     }
 }
 
-fn require_reason_for_done(body: &Json, violations: &mut Violations) {
-    if body.text("outcome") == Some(DeliveryAction::Done.as_str()) && body.get("reason").is_none() {
+fn require_reason_to_close(body: &Json, violations: &mut Violations) {
+    let action = body.text("outcome").and_then(DeliveryAction::from_text);
+    if matches!(action, Some(DeliveryAction::Done | DeliveryAction::Accept)) && body.get("reason").is_none() {
         violations.add("/reason", code::REQUIRED, "A reason is required to close an issue.");
     }
 }
@@ -76,6 +80,7 @@ impl Command for ResolveIssue {
             DeliveryAction::Again => (Resolution::Retry, "waiting", "retry"),
             DeliveryAction::Take => (Resolution::Import, "waiting", "take"),
             DeliveryAction::Done => (Resolution::Close, "done", "done"),
+            DeliveryAction::Accept => (Resolution::Accept, "done", "accept"),
         };
         let order_id = issues::order_of(tx.db, &request.tenant_id, &self.issue_id)?;
         let order = order_id.map(|order_id| lock_order(tx, &order_id)).transpose()?;
@@ -83,10 +88,12 @@ impl Command for ResolveIssue {
             let detail = "There is no open shop issue with this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
+        // The issue that represents the entry may be no difference, and is deleted when it ends.
+        let accepted = order.as_ref().filter(|_| resolution == Resolution::Accept);
         let entry = Entry {
             tenant_id: &request.tenant_id,
             decision_id: &request.operation_id,
-            target: &self.issue_id,
+            target: accepted.map_or(self.issue_id.as_str(), |order| order.order_id.as_str()),
             who: &request.client_id,
             decision,
             erp_reference: None,
@@ -99,7 +106,7 @@ impl Command for ResolveIssue {
             order_check::invalidate(tx.db, &request.tenant_id, &order.order_id, tx.now)?;
         }
         let has_message = match &order {
-            Some(order) if resolution == Resolution::Close => follow_decision(tx, order)?,
+            Some(order) if matches!(resolution, Resolution::Close | Resolution::Accept) => follow_decision(tx, order)?,
             _ => false,
         };
         Ok(CommandOutput {

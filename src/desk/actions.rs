@@ -68,7 +68,7 @@ pub async fn resolve_shop_issue(context: DeskContext) -> Result<HttpResponse, Pr
         require_confirmation(&context)?;
     }
     command::resolve_shop_issue(&context, context.field("key"), context.parameter(), outcome).await?;
-    Ok(context.back(if outcome == "done" { "resolve" } else { "recheck" }))
+    Ok(context.back(if matches!(outcome, "done" | "accept") { "resolve" } else { "recheck" }))
 }
 
 /// `POST /desk/orders/{orderId}/cancel`.

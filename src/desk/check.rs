@@ -14,7 +14,6 @@ use crate::order::verdicts::{self, Checking};
 use crate::store::audit_log::Decision;
 use crate::store::order::OrderRow;
 use crate::store::order_check::{Check, Verdict};
-use crate::store::shop::OrderKey;
 
 /// The last check of an order.
 #[derive(Template)]
@@ -48,7 +47,7 @@ pub fn acceptance(
     if check.verdict != Verdict::Accepted {
         return Ok(None);
     }
-    issues::stored::acceptance(db, &OrderKey::of_issues(tenant_id, order))
+    issues::stored::acceptance(db, tenant_id, order)
 }
 
 impl CheckView {

@@ -69,7 +69,7 @@ pub async fn resolve(context: &DeskContext, key: &str, operation_id: &str, outco
     submit::<ResolveOperation>(context, key, request(Some((OPERATION_ID, operation_id)), body)).await
 }
 
-/// Resolves a shop issue with `again`, `take` or `done`.
+/// Resolves a shop issue with `again`, `take`, `done` or `accept`.
 pub async fn resolve_shop_issue(
     context: &DeskContext,
     key: &str,

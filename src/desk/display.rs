@@ -153,6 +153,7 @@ pub fn decision(name: &str) -> &str {
         "retry" => "retried",
         "delivered" => "marked as delivered",
         "done" => "handled manually",
+        "accept" => "difference accepted",
         "take" => "imported",
         "cancel" => "cancelled",
         "correct address" => "address corrected",

@@ -134,10 +134,12 @@ pub fn of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<(Issue, State)>, DbEr
 }
 
 /// The latest decision by which an operator has accepted a difference of an order.
-pub fn acceptance(db: &mut Db, key: &OrderKey) -> Result<Option<Decision>, DbError> {
-    let closed = rows_of_order(db, key)?.into_iter().filter(|row| row.state == State::Closed);
-    let issue_ids: Vec<String> = closed.filter(|row| row.code.is_difference()).map(|row| row.issue_id).collect();
-    Ok(audit_log::about(db, &key.tenant_id, &issue_ids)?.pop().map(|(_, decision)| decision))
+pub fn acceptance(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<Option<Decision>, DbError> {
+    let rows = rows_of_order(db, &OrderKey::of_issues(tenant_id, order))?;
+    let closed = rows.into_iter().filter(|row| row.state == State::Closed && row.code.is_difference());
+    let targets: Vec<String> = closed.map(|row| row.issue_id).chain([order.order_id.to_string()]).collect();
+    let mut decisions = audit_log::about(db, tenant_id, &targets)?.into_iter().map(|(_, decision)| decision);
+    Ok(decisions.rfind(|decision| ["accept", "done"].contains(&decision.decision.as_str())))
 }
 
 /// Makes `raised` the issues of the event's order, inside the caller's transaction.
@@ -210,8 +212,10 @@ pub enum Resolution {
     Retry,
     /// Import the order although it is not known to be a purchase.
     Import,
-    /// The operator has done what was needed.
+    /// The operator has done what was needed. Differences stay open, unless there is nothing else.
     Close,
+    /// The operator accepts the differences between the shop and the ERP. Other issues stay open.
+    Accept,
 }
 
 /// The id of the imported order that an issue is about.
@@ -238,8 +242,11 @@ pub fn resolve(
     match (resolution, row.order_key()) {
         (Resolution::Retry, Some(key)) => evaluate_again(db, &key, Source::Recheck)?,
         (Resolution::Import, Some(key)) => evaluate_again(db, &key, Source::Import)?,
-        (Resolution::Close, Some(key)) => return close_order(db, &key, row.created_at, forget_at),
+        (Resolution::Close | Resolution::Accept, Some(key)) => {
+            return close_order(db, &key, resolution, row.created_at, forget_at);
+        }
         (Resolution::Close, None) => return close(db, &row, forget_at),
+        (Resolution::Accept, None) => return Ok(false),
         // Without an order there is nothing to evaluate.
         (Resolution::Retry | Resolution::Import, None) => {}
     }
@@ -254,20 +261,28 @@ pub(super) fn evaluate_again(db: &mut Db, key: &OrderKey, source: Source) -> Res
     }
 }
 
-/// Closes the open issues of an order, except those raised after `shown_at`: the operator has not
-/// seen them, and closing one would keep its payment or refund from the ERP.
-fn close_order(db: &mut Db, key: &OrderKey, shown_at: Timestamp, forget_at: Timestamp) -> Result<bool, DbError> {
+/// Closes either the differences of an order or its other issues. Those raised after `shown_at` stay:
+/// the operator has not seen them, and closing one would keep its payment or refund from the ERP.
+fn close_order(
+    db: &mut Db,
+    key: &OrderKey,
+    resolution: Resolution,
+    shown_at: Timestamp,
+    forget_at: Timestamp,
+) -> Result<bool, DbError> {
     let open = rows_of_order(db, key)?.into_iter().filter(|row| row.state == State::Open);
     let (shown, unseen): (Vec<Row>, Vec<Row>) = open.partition(|row| row.created_at <= shown_at);
+    let accepts = resolution == Resolution::Accept || shown.iter().all(|row| row.code.is_difference());
+    let (chosen, others): (Vec<Row>, Vec<Row>) = shown.into_iter().partition(|row| row.code.is_difference() == accepts);
     let mut closed_any = false;
-    for row in &shown {
+    for row in &chosen {
         closed_any |= close(db, row, forget_at)?;
     }
-    if unseen.is_empty() {
+    if unseen.is_empty() && others.is_empty() {
         snapshots::keep_until(db, key, forget_at)?;
     }
     // The operator has taken over the refund, not the payment that waited for it.
-    if shown.iter().any(|row| row.code == IssueCode::PaymentAwaitingRefund) {
+    if chosen.iter().any(|row| row.code == IssueCode::PaymentAwaitingRefund) {
         events::enqueue(db, key, Source::Recheck, String::new())?;
     }
     Ok(closed_any)

@@ -90,7 +90,7 @@ pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     let mut is_complete = true;
     // Oldest first, so that the ERP gets the orders in their sequence.
     for issue in selected.iter().rev() {
-        is_complete &= issue.obstacle.is_none() && is_settled(submit(&context, action, &issue.target).await)?;
+        is_complete &= issue.obstacle.is_none() && is_settled(submit(&context, action, issue).await)?;
     }
     let done = match action {
         _ if !is_complete => "partly",
@@ -100,8 +100,8 @@ pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     Ok(redirect(&with_done("/desk/stuck", done)))
 }
 
-async fn submit(context: &DeskContext, action: Action, target: &Target) -> Result<(), Problem> {
-    match (target, action) {
+async fn submit(context: &DeskContext, action: Action, issue: &Selected) -> Result<(), Problem> {
+    match (&issue.target, action) {
         (Target::Operation { operation_id, since }, Action::Retry) => {
             command::retry(context, &key_for(context, operation_id), operation_id, since).await
         }
@@ -109,7 +109,11 @@ async fn submit(context: &DeskContext, action: Action, target: &Target) -> Resul
             command::resolve(context, &key_for(context, operation_id), operation_id, "abandoned").await
         }
         (Target::ShopIssue { issue_id }, _) => {
-            let outcome = if action == Action::Retry { "again" } else { "done" };
+            let outcome = match action {
+                Action::Retry => "again",
+                Action::Close if issue.is_difference => "accept",
+                Action::Close => "done",
+            };
             command::resolve_shop_issue(context, &key_for(context, issue_id), issue_id, outcome).await
         }
     }
@@ -163,6 +167,9 @@ fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
     let obstacle = match action {
         Action::Retry if !issue.allows_recheck => Some("There is nothing to retry. Close it when it is dealt with."),
         Action::Close if issue.is_being_retried() => Some("It is retried automatically, and closing would discard it."),
+        Action::Close if issue.has_difference() && !issue.is_difference() => {
+            Some("It has a difference and another issue. Decide on the order's page.")
+        }
         Action::Close if issue.is_unpaid() => Some("Closing would let it ship unpaid. Decide on the order's page."),
         Action::Retry | Action::Close => None,
     };

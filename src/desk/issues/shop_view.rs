@@ -78,9 +78,14 @@ impl ShopIssuesView {
         self.open.issues.iter().any(|issue| issue.code.is_failure())
     }
 
-    /// Whether closing it would accept a difference between the shop and the ERP.
-    pub fn is_difference(&self) -> bool {
+    /// Whether it has a difference between the shop and the ERP, which can be accepted.
+    pub fn has_difference(&self) -> bool {
         self.open.issues.iter().any(|issue| issue.code.is_difference())
+    }
+
+    /// Whether it has nothing but differences.
+    pub fn is_difference(&self) -> bool {
+        self.open.issues.iter().all(|issue| issue.code.is_difference())
     }
 
     /// Whether closing it would let an underpaid order ship.

@@ -79,8 +79,8 @@ on_both_databases! {
         operator.post(&path, &[("outcome", "again")]).await.expect(303);
         assert_eq!(world.count("order_checks WHERE due_at IS NOT NULL"), 1);
         assert_shows(&operator.page("/desk/differences.csv").await, &["not_checked"]);
-        operator.post(&path, &[("outcome", "done")]).await.expect(400);
-        operator.post(&path, &[("outcome", "done"), ("reason", "@Eva agreed")]).await.expect(303);
+        operator.post(&path, &[("outcome", "accept")]).await.expect(400);
+        operator.post(&path, &[("outcome", "accept"), ("reason", "@Eva agreed")]).await.expect(303);
         check(&world, &order_id, "INV/1", "27.5");
         assert_shows(&operator.page(&format!("/desk/orders/{order_id}")).await, &["accepted by anna: @Eva agreed"]);
 
@@ -88,6 +88,24 @@ on_both_databases! {
         assert_eq!(export.lines().count(), 2, "{export}");
         assert_shows(&export, &["\"'=1+1\"", r#""accepted","anna","'@Eva agreed","net_sale","","EUR",30,27.5,-2.5"#]);
         assert_eq!(operator.page("/desk/differences.csv?to=2020-01-01").await.lines().count(), 1);
+    }
+
+    async fn a_difference_and_a_refund_that_is_due_are_closed_separately(world: World) {
+        let [first, second] = exported(&world, ["Ada", "Bob"]).await;
+        world.database().execute("UPDATE orders SET paid_amount = '40'");
+        let operator = Operator::new(&world).await;
+        for (order_id, outcome, left) in [(&first, "accept", "paid_not_refunded"), (&second, "done", "net_sale_differs")] {
+            check(&world, order_id, "INV/1", "27");
+            let open = || world.rows(&format!("SELECT code FROM issues WHERE state = 'open' AND external_order_id = '{order_id}'"));
+            let page = operator.page("/desk/stuck").await;
+            let issue_id = values(&page, "issue")[0];
+            operator.post("/desk/stuck/apply", &[("action", "close"), ("issue", issue_id), ("reason", "all")]).await.expect(303);
+            assert_eq!(open().len(), 2);
+            let path = format!("/desk/deliveries/{issue_id}/resolve");
+            operator.post(&path, &[("outcome", outcome), ("reason", "agreed")]).await.expect(303);
+            assert_eq!(open(), [json!({"code": left})]);
+        }
+        assert_shows(&operator.page("/desk/journal").await, &["difference accepted"]);
     }
 
     async fn debts_are_summed_by_direction_and_currency(world: World) {
