@@ -153,6 +153,7 @@ pub fn count_differing(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError
 }
 
 /// Whether older orders in the ERP still queue for their first check, as they do after an upgrade.
+/// An interrupted pass does not count, because it may never end.
 pub fn is_in_first_pass(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let now = db.now()?;
     let is_its_order = orders::tenant_id.eq(order_checks::tenant_id).and(orders::order_id.eq(order_checks::order_id));
@@ -167,5 +168,5 @@ pub fn is_in_first_pass(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbErr
         .select(order_checks::order_id)
         .limit(1))
         .load(conn))?;
-    Ok(!waiting.is_empty() && checking(db, tenant_id)? != Checking::Unsupported)
+    Ok(!waiting.is_empty() && checking(db, tenant_id)? == Checking::Running)
 }
