@@ -37,6 +37,10 @@ const OTHER: &str = "other";
 /// The maximum number of channels queried per tenant.
 const CHANNELS: usize = 2 * MAX_LABELS;
 
+/// The differences that raise only a warning. Those in status decide whether an order ships at all.
+const DIFFERENT_FIGURES: &[IssueCode] =
+    &[IssueCode::ShortDelivery, IssueCode::ExcessDelivery, IssueCode::NetSaleDiffers, IssueCode::PaymentDiffers];
+
 /// Refreshes the gauges now and once a minute, until the future is dropped. They keep their values
 /// while the database is unavailable.
 pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
@@ -100,7 +104,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
 
 /// The differences, verdicts and debts of a tenant with this label.
 fn books(db: &mut Db, tenant_id: &TenantId, tenant: &str) -> Result<Vec<Sample>, DbError> {
-    let differences = issues::stored::count_only(db, tenant_id, IssueCode::COMPARED)?;
+    let differences = issues::stored::count_only(db, tenant_id, DIFFERENT_FIGURES)?;
     let mut samples = vec![sample(&gauge::STUCK_DIFFERENCES, [tenant.to_owned()], differences)];
     for (verdict, count) in verdicts::counts(db, tenant_id)?.by_verdict() {
         samples.push(sample(&gauge::VERDICTS, [tenant, verdict.as_str()].map(str::to_owned), count));
