@@ -20,7 +20,7 @@ async fn rejected(world: &World, erp: &FakeErp, relay: &ManualRelay) -> (Caller,
     let payment = shop.post("/v1/payments", "p", &payment).await.expect(201).json();
     relay.drain(world).await;
     assert_eq!(order(&shop, &order_id).await["status"], "rejected");
-    assert_eq!(list(&shop).await.len(), 2, "the order, and the payment behind it");
+    assert_eq!(list(&shop).await.len(), 1, "the order, without the payment behind it");
     (shop, order_id, operation_id, payment["operationId"].as_str().expect("an id").to_owned())
 }
 

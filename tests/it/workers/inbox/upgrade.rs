@@ -105,6 +105,7 @@ async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
             let code = entry.as_object_mut().expect("an object").remove("code").expect("each entry has a code");
             assert!(OPEN.contains(&(order.as_str(), text(&code))), "{order}: {code}");
         }
+        before.remove("104").expect("0.1 listed the payment of a rejected order");
         // This order's one row has become two issues, and the second represents it.
         let split = &mut before.get_mut("108").expect("the fixture has it")["deliveryId"];
         *split = format!("{}_payment", text(split)).into();

@@ -243,9 +243,13 @@ impl Scenario<'_> {
         let listed = self.stuck().await;
         let seen = |name: &str, id: &Value| listed.iter().any(|stuck| stuck[name] == *id);
         let unresolved = self.rows(&format!(
-            "SELECT operation_id FROM operations WHERE tenant_id = '{tenant}' AND status = 'unresolved'"
+            "SELECT operation_id, order_id FROM operations WHERE tenant_id = '{tenant}' AND status = 'unresolved'"
         ));
-        if let Some(missed) = unresolved.iter().find(|row| !seen("operationId", &row["operation_id"])) {
+        let waits_for_listed_rejection = |row: &Value| {
+            listed.iter().any(|stuck| stuck["code"] == "order_rejected" && stuck["orderId"] == row["order_id"])
+        };
+        let mut unlisted = unresolved.iter().filter(|row| !seen("operationId", &row["operation_id"]));
+        if let Some(missed) = unlisted.find(|row| !waits_for_listed_rejection(row)) {
             return Err(format!("unresolved, and in no list: {missed}"));
         }
         for order in self.rows(&format!("SELECT * FROM orders WHERE tenant_id = '{tenant}'")) {
