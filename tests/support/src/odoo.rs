@@ -292,6 +292,7 @@ impl Odoo {
                 .collect(),
             "product.pricelist" => json!([{"id": 2, "name": "Default", "currency_id": [126, "EUR"]}]),
             "res.company" => json!([{"id": 1, "name": "Acme", "currency_id": [126, "EUR"]}]),
+            "account.fiscal.position" => json!([{"id": 3}]),
             "account.journal" => json!([{"id": 6}, {"id": 7}]),
             "mail.message" => json!(self.notes),
             "account.payment" => json!(self.payments),

@@ -17,7 +17,7 @@ async fn stale_id_cache_misdirects_no_order_or_payment() {
         "items": [{"lineId": "1", "sku": "ABC", "qty": 1, "total": "10", "taxes": [{"rate": 19}]}]});
     let messages = |reference: &str| {
         let paid = json!({"paymentId": reference, "amount": "11.9", "currency": "EUR", "method": "card"});
-        let back = json!({"refundId": reference, "orderId": "o", "amount": "11.9", "currency": "EUR", "items": []});
+        let back = json!({"refundId": reference, "orderId": "o", "amount": "5.95", "currency": "EUR", "items": []});
         [
             delivery(MessageType::OrderCreated, reference, &order),
             delivery(MessageType::PaymentReceived, reference, &paid),
