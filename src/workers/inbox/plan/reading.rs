@@ -77,7 +77,7 @@ fn has_obsolete_number(ours: &str, old: &str, new: &str, typed: &str) -> bool {
     let Some(field) = new.strip_prefix(typed).filter(|field| !field.is_empty()) else { return false };
     match ours.strip_suffix(field) {
         Some(our_street) => numbers(typed) > numbers(our_street),
-        // The field was left out before.
-        None => numbers(typed) > 0 && old.strip_suffix(field) == Some(ours),
+        // The field was left out for an earlier snapshot, or already for this one.
+        None => numbers(typed) > 0 && old.strip_suffix(field).is_some_and(|old| ours == old || ours == typed),
     }
 }
