@@ -234,8 +234,9 @@ fn no_tracking_number_or_parcel_is_dropped_without_an_issue() {
         ErpCase { sale: Sale::FirstParcel, state: OrderState::Confirmed, refunds: Refunds::None, is_current: true };
     let mut sale = case.changed_sale();
     sale.parcels[0].tracking_numbers = (0..40).map(|number| format!("{number:020}")).collect();
-    let numbers = erp::plan(&sale, &case.facts()).into_iter().map(|action| match action {
-        erp::Action::Ship(shipment) => shipment.tracking_number.expect("each has numbers"),
+    let numbers = erp::plan(&sale, &case.facts()).into_iter().filter_map(|action| match action {
+        erp::Action::Ship(shipment) => Some(shipment.tracking_number.expect("each has numbers")),
+        erp::Action::Compare(_) => None,
         other => panic!("{other:?}"),
     });
     assert_eq!(numbers.collect::<Vec<_>>().join(", "), sale.parcels[0].tracking_numbers.join(", "));

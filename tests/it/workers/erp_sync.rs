@@ -270,7 +270,7 @@ on_either_database! {
         let shop = connect(&world, &odoo);
         let health = async || shop.get("/v1/connections").await.expect(200).json()["connections"][0].clone();
         world.database().execute("UPDATE connections SET polled_until = '2020-01-01 12:00:00'");
-        for (forbidden, said) in [("sales of others", "only its own sales"), ("stock.picking", "lacks a permission")] {
+        for (forbidden, said) in [("sales of others", "only its own sales"), ("account.move", "lacks a permission")] {
             odoo.with(|odoo| odoo.forbidden = Some(forbidden));
             poll(&world, &odoo, &[]).await;
             let erp = health().await;
