@@ -4,3 +4,6 @@
 ALTER TABLE stock_syncs ADD COLUMN unverified TEXT NOT NULL DEFAULT '{}';
 ALTER TABLE shop_orders ADD COLUMN holds_stock BOOLEAN NOT NULL DEFAULT FALSE;
 CREATE INDEX shop_orders_holding_stock ON shop_orders (tenant_id, channel) WHERE holds_stock;
+
+INSERT INTO sqlite_stat1 (tbl, idx, stat) VALUES ('shop_orders', 'shop_orders_holding_stock', '10000 1250 625 noskipscan');
+ANALYZE sqlite_schema;
