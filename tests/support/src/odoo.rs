@@ -208,7 +208,9 @@ impl Odoo {
             "fields_get" => Ok(self.fields(sent)),
             "has_group" => Ok(json!(self.forbidden != Some("sales of others"))),
             "has_access" => Ok(json!(self.forbidden != Some(model))),
-            _ if self.forbidden == Some(model) => {
+            _ if self.forbidden == Some(model)
+                || (self.forbidden == Some("stock.picking") && sent["specification"]["picking_ids"].is_object()) =>
+            {
                 Err(odoo_error(403, "odoo.exceptions.AccessError", "You are not allowed."))
             }
             "search_read"

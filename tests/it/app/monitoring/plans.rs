@@ -16,7 +16,7 @@ on_both_databases! {
              {many} INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
              SELECT 'busy', 'm' || n, 'm' || n, 'order.created', 'o' || n, 1, CASE WHEN n % 100 = 0 THEN 'waiting' ELSE 'delivered' END, '{{}}', {now} FROM n; \
              {many} INSERT INTO orders (tenant_id, order_id, client_id, operation_id, channel, currency, status, reference, paid_amount, document, version, created_at, updated_at) \
-             SELECT 'busy', 'o' || n, 'c', 'o', CASE WHEN n = 1 THEN 'silent' ELSE 'web' END, 'EUR', 'accepted', 'o' || n, '0', '{{}}', 1, {now}, {now} FROM n; \
+             SELECT 'busy', 'o' || n, 'c', 'o', CASE WHEN n = 1 THEN 'silent' ELSE 'web' END, 'EUR', 'accepted', 'o' || n, '0', '{{}}', 1, CASE WHEN n <= 200 THEN {now} ELSE '2020-01-01 00:00:00' END, {now} FROM n; \
              {many} INSERT INTO operations (tenant_id, operation_id, client_id, command, idempotency_key, status, reply_status, reply_content_type, reply_body, trace_id, created_at, updated_at, completed_at, replay_until, remember_until) \
              SELECT 'busy', 'm' || n, 'c', 'orders.create', 'k' || n, 'succeeded', 201, 'application/json', '{{}}', '', {now}, {now}, {now}, {now}, {now} FROM n; \
              ANALYZE"
@@ -29,8 +29,9 @@ on_both_databases! {
         let waiting = readings.iter().find(|reading| reading.gauge.name == "orders_messages_waiting").expect("much waits");
         assert_eq!(waiting.value, 200);
         let mut by_index = 0;
-        for statement in asked {
-            let plan = plan(database, &statement).join("\n");
+        // BEGIN and COMMIT have no plan.
+        for statement in asked.iter().filter(|statement| statement.contains("SELECT")) {
+            let plan = plan(database, statement).join("\n");
             // That index holds only the messages that wait.
             let plan = plan.replace("COVERING INDEX outbox_by_due", "INDEX outbox_by_due");
             for table in ["outbox", "orders", "operations"] {
