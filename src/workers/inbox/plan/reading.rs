@@ -43,7 +43,7 @@ impl Plan<'_> {
             }
             let old = baseline.and_then(|baseline| of(baseline).as_ref()).unwrap_or(&new);
             if has_obsolete_number(street(&ours.lines), street(&old.lines), street(&new.lines), street(lines)) {
-                new.lines[0] = street(lines).to_owned();
+                street(lines).clone_into(&mut new.lines[0]);
             }
             Some(new)
         };
