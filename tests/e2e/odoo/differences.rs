@@ -35,7 +35,7 @@ on_postgres! {
     async fn a_change_of_the_sale_is_an_issue_until_its_advice_is_followed(world: World) {
         let mut shop = Shop::open(&world);
         shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
-        shop.change_in_odoo(LINE, "name = 'BOOK'", json!({"discount": 10})).await;
+        shop.change_in_odoo(LINE, "name = '[BOOK] BOOK'", json!({"discount": 10})).await;
         shop.move_to("Hof 2").await;
         shop.expect_issue("net_sale_differs", "41.80 EUR in the shop and 39.40 EUR in the ERP");
         shop.edit(&[(MUG, 1), (Article { cents: 21_60, ..BOOK }, 1)]).await;
@@ -62,7 +62,7 @@ on_postgres! {
         // The book is refunded as an amount, and struck in Odoo.
         shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
         shop.refund("24.00", &[]).await;
-        shop.change_in_odoo(LINE, "name = 'BOOK'", json!({"product_uom_qty": 0})).await;
+        shop.change_in_odoo(LINE, "name = '[BOOK] BOOK'", json!({"product_uom_qty": 0})).await;
         shop.expect_issue("short_delivery", "refund nothing again");
         shop.edit(&[(MUG, 1)]).await;
         assert_eq!(shop.close_books().await, "17.80");

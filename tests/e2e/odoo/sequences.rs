@@ -116,7 +116,7 @@ on_postgres! {
     async fn an_unrelated_change_does_not_bring_back_what_staff_have_struck(world: World) {
         let mut shop = Shop::open(&world);
         shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
-        let book = shop.tenant.odoo.id("sale_order_line WHERE name = 'BOOK'");
+        let book = shop.tenant.odoo.id("sale_order_line WHERE name = '[BOOK] BOOK'");
         shop.tenant.odoo.staff("sale.order.line/write", &json!({"ids": [book], "vals": {"product_uom_qty": 0}}));
         shop.set_status("on-hold").await;
         shop.set_status("processing").await;
