@@ -93,7 +93,7 @@ on_postgres! {
         shop.tenant.reverse_document();
         shop.tenant.change("account.move.line", "price_unit = 4.9", &json!({"quantity": 0}));
         shop.change_in_odoo("account.move.line", "price_unit = 12.9", json!({"price_unit": 3})).await;
-        shop.expect_issue("net_sale_differs", "(3.00 EUR)");
+        shop.expect_issue("net_sale_differs", "3.00 EUR higher");
         shop.refund("5.00", &[]).await;
         shop.expect_agreement();
         assert_eq!(shop.tenant.documents(), "17.80 -3.00 -2.00");
