@@ -44,7 +44,7 @@ async fn stale_id_cache_misdirects_no_order_or_payment() {
             gateway.send(&delivery(MessageType::OrderCancelled, "second", &order)).await,
             Ok(Receipt::CANCELLED)
         );
-        assert_eq!(told(&orders(&odoo), "/state"), json!(["draft", "cancel"]));
+        assert_eq!(told(&orders(&odoo), "/state"), json!(["sale", "cancel"]));
     }
 }
 
