@@ -3,11 +3,10 @@
 import json
 
 from odoo.addons.base.models.res_users import KEY_CRYPT_CONTEXT
+from odoo.release import version_info
 
 # Odoo hashes the API key anew for every request.
 KEY_CRYPT_CONTEXT.update(pbkdf2_sha512__rounds=1)
-
-from odoo.release import version_info
 
 env = self.env  # noqa: F821 (the shell sets it)
 version = version_info[0]
