@@ -358,6 +358,8 @@ impl Ledger {
             return Err(Rejection::Overpayment(unpaid));
         }
         self.paid += payment.amount;
+        // Edits do not reach a cancelled order, so this may have been all that it cost by then.
+        self.was_paid_in_full |= !self.state.is_active() && !self.balance().is_paid();
         Ok(())
     }
 

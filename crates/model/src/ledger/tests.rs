@@ -238,3 +238,9 @@ fn deleting_a_cancelled_sale_does_not_settle_its_invoice() {
     assert_eq!(gaps(&first), "missing_sale 0");
     assert_eq!(ledger.compare_without_sale(first.books.as_ref()), first);
 }
+
+#[test]
+fn a_payment_that_crosses_a_cancellation_counts_as_the_whole_price() {
+    assert_eq!(play("cancel, pay 90, reopen, edit 7 1").unwrap().payment_due(), None);
+    assert_eq!(play("cancel, pay 90, reopen, edit 7 2").unwrap().payment_due(), Some(20.into()));
+}
