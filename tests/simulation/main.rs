@@ -92,6 +92,16 @@ fn shop_and_erp_agree_or_an_issue_says_what_to_do() {
 }
 
 #[test]
+fn an_edit_during_a_full_refund_arrives_when_that_refund_is_deleted() {
+    use Event::{ChangeAddress, DeleteRefund, Edit, RefundRest, ShipAll};
+    let any = Sequence::generate(0).setup;
+    let setup = Setup { method: generator::Method::Card, ordered: [3, 2], erp_amends: true, has_clerk: true, ..any };
+    let events = [ShipAll, Edit(0, 2), RefundRest, Edit(1, -2), ChangeAddress, DeleteRefund];
+    let steps = events.map(|event| Step { event, webhook: Webhook::Once, erp_lags: false }).into();
+    assert_eq!(play(&Sequence { setup, steps }, None).1, Ok(()));
+}
+
+#[test]
 fn planted_bugs_are_found_and_shrunk() {
     for bug in [Bug::CreditsRepayments, Bug::CancelsWhenMarkedRefunded, Bug::KeepsMoneyOfCancelledOrder] {
         let found = failures(0..20_000, Some(bug));

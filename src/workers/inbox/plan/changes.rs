@@ -100,10 +100,11 @@ impl<'a> Plan<'a> {
     /// The shop's order as it was when it was last compared with ours.
     fn baseline(&self, ours: &OurOrder) -> Option<&'a Order> {
         let previous = self.facts.previous.as_ref()?;
-        // Changes are not compared while an order is cancelled or being cancelled.
+        // Changes are not compared while an order is cancelled, being cancelled, or refunded in full.
         let was_skipped = matches!(previous.stage, Stage::Cancelled | Stage::Refunded)
             || self.has_submitted(|step| matches!(step, Step::Reopen(_)))
             || ours.ledger.state.cancelled_by().is_some()
+            || self.has(IssueCode::RefundedButShipped)
             || self.has(IssueCode::OrderReopened)
             || self.has(IssueCode::ReopenWaiting);
         let is_back = ours.ledger.state.is_in_erp() || ours.reopened_version.is_some();
