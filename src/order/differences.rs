@@ -34,7 +34,7 @@ pub(crate) const CAUSES: &[IssueCode] = &[
 ];
 
 /// Whether an open issue can be the reason for a difference with this code. Goods that are about to
-/// leave, and the sale's state, wait for no other subject.
+/// leave are explained only by a rejected stop or release, and the state of the sale by nothing.
 fn explains(cause: &Issue, code: IssueCode) -> bool {
     use IssueCode as C;
     let changes = &cause.params.changes;
