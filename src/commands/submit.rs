@@ -120,7 +120,11 @@ impl Service {
             let _permit = permit;
             traced(&request, parent.as_deref(), || run_with_retries(db, &request, &command, &erps))
         });
-        outcome.await.map_err(|error| error.problem(&trace_id))
+        let outcome = outcome.await.map_err(|error| error.problem(&trace_id))?;
+        if matches!(outcome, Outcome::First { rejected: false, .. }) {
+            self.pool.commits().notify_one();
+        }
+        Ok(outcome)
     }
 
     /// The current owner and scopes of the API key with this hash, at most [`cache::TTL`] old.

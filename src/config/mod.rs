@@ -138,7 +138,7 @@ pub struct Config {
     #[arg(env = "ORDERS_RELAY", default_value = "on", value_parser = boolean, action = ArgAction::Set)]
     pub relay: bool,
 
-    /// How often an idle relay polls for due messages.
+    /// How often an idle relay polls for due messages. A command in the same process wakes it early.
     #[arg(env = "ORDERS_RELAY_INTERVAL", default_value = "500ms", value_parser = duration("10ms", "1m"))]
     pub relay_interval: Duration,
 

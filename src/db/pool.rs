@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 
 use super::error::one_line;
 use super::pooled::{ConnectionManager, ErrorLogger};
@@ -28,6 +28,8 @@ pub struct Pool {
     disk_full_at: Arc<Mutex<Option<Instant>>>,
     /// Set on the SQLite writer: the WAL for whose checkpoint disk space is reserved.
     wal: Option<Arc<Path>>,
+    /// Shared with sibling pools.
+    commits: Arc<Notify>,
 }
 
 /// The connections of a pool and their permits.
@@ -61,6 +63,7 @@ impl Pool {
             timeout,
             disk_full_at: Arc::default(),
             wal: None,
+            commits: Arc::default(),
         }
     }
 
@@ -122,6 +125,12 @@ impl Pool {
             *self.disk_full_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
         result
+    }
+
+    /// Notified when this process has committed a command. The relay waits for it between its polls.
+    #[must_use]
+    pub fn commits(&self) -> &Notify {
+        &self.commits
     }
 
     /// How often the pool has replaced its connections because the database stopped responding.

@@ -44,21 +44,20 @@ pub async fn keyed<T, E: Display>(
     key: fn(&T) -> String,
     work: impl AsyncFn(T) -> Result<(), E>,
 ) {
-    keyed_until(pending(), name, interval, due, key, work).await;
+    keyed_until(pending(), name, async || tokio::time::sleep(interval).await, due, key, work).await;
 }
 
-/// Like [`keyed`], but stops polling when `stop` resolves, and returns once the runs in progress
-/// have ended.
+/// Like [`keyed`], but awaits `pause` between two polls. It stops polling when `stop` resolves, and
+/// returns once the runs in progress have ended.
 pub async fn keyed_until<T, E: Display>(
     stop: impl Future<Output = ()>,
     name: &str,
-    interval: Duration,
+    pause: impl AsyncFn(),
     due: impl AsyncFn() -> Result<Vec<T>, E>,
     key: fn(&T) -> String,
     work: impl AsyncFn(T) -> Result<(), E>,
 ) {
-    let poll_after = async |delay: Duration| {
-        tokio::time::sleep(delay).await;
+    let poll_due = async || {
         due().await.unwrap_or_else(|error| {
             log::warn!(worker = name, error:%; "cannot poll for due work");
             Vec::new()
@@ -75,12 +74,12 @@ pub async fn keyed_until<T, E: Display>(
     let mut running = FuturesUnordered::new();
     let mut running_keys = HashSet::<String>::new();
     let mut stop = pin!(stop);
-    let mut poll = Box::pin(poll_after(Duration::ZERO));
+    let mut poll = poll_due().boxed_local();
     loop {
         tokio::select! {
             () = &mut stop => break,
             items = &mut poll => {
-                poll.set(poll_after(interval));
+                poll = pause().then(|()| poll_due()).boxed_local();
                 for item in items {
                     if running_keys.insert(key(&item)) {
                         running.push(run(key(&item), item));
@@ -151,7 +150,7 @@ mod tests {
             started.notified().await;
             stopped.notify_one();
         };
-        keyed_until(stop, "test", INTERVAL, async || Ok(vec![7]), u8::to_string, work).await;
+        keyed_until(stop, "test", pending::<()>, async || Ok(vec![7]), u8::to_string, work).await;
         assert_eq!(finished.try_recv(), Ok(7));
     }
 }

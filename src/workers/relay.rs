@@ -66,6 +66,9 @@ pub use retry::Plan;
 /// duration of one commit.
 const BATCH_WINDOW: Duration = Duration::from_millis(2);
 
+/// Commits wake the relay at most this often, so that a burst of orders costs few polls.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(40);
+
 /// The delay between two tries to record an attempt.
 const RECORD_RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -119,10 +122,11 @@ impl Relay {
     pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
         self.resume_misconfigured().await;
         let stop = stop.map(|()| self.is_stopping.store(true, Ordering::Relaxed));
+        let pause = async || self.pause().await;
         let due = async || self.pool.run(due::queues).await;
         let serve = async |queue: Queue| self.serve(&queue).await;
         tokio::select! {
-            () = workers::keyed_until(stop, "relay", self.poll_interval, due, Queue::to_string, serve) => {}
+            () = workers::keyed_until(stop, "relay", pause, due, Queue::to_string, serve) => {}
             () = workers::every("relay clock check", CLAMP_INTERVAL, async || self.clamp_due_times().await) => {}
         }
         // During a rolling deploy of a new secret, this process may have failed last, with the old
@@ -169,6 +173,16 @@ impl Relay {
             log::warn!(messages; "reset due times that were too far ahead; the database clock may have been wrong");
         }
         Ok(())
+    }
+
+    /// Waits until the next poll. A commit of this process ends the wait early. Only the poll finds
+    /// messages, so a missed wake-up costs time and nothing else.
+    async fn pause(&self) {
+        let woken = async {
+            sleep(MIN_POLL_INTERVAL).await;
+            self.pool.commits().notified().await;
+        };
+        let _ = timeout(self.poll_interval, woken).await;
     }
 
     /// The longest delay that the settings can produce.

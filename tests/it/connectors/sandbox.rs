@@ -1,5 +1,7 @@
 //! The service with its built-in relay and the sandbox ERP, including fault injection.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use support::http::Caller;
@@ -7,7 +9,7 @@ use support::relay::{ManualRelay, connect_sandbox, end_settle_window, operation,
 use support::wait::eventually;
 use support::world::{TENANT, World, on_either_database};
 
-const SOON: std::time::Duration = std::time::Duration::from_mins(3);
+const SOON: Duration = Duration::from_mins(3);
 
 async fn end_of(shop: &Caller, fault: Option<&str>) -> (Value, Value) {
     let mut body = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR"});
@@ -25,6 +27,14 @@ async fn end_of(shop: &Caller, fault: Option<&str>) -> (Value, Value) {
 }
 
 on_either_database! {
+    async fn a_commit_wakes_the_relay(world: World, settings = &[("ORDERS_RELAY", "on"), ("ORDERS_RELAY_INTERVAL", "1m")]) {
+        let shop = world.shop();
+        connect_sandbox(&world, TENANT);
+        // The relay's first poll was at the start, and its second is too late.
+        let delivered = tokio::time::timeout(Duration::from_secs(45), end_of(&shop, None));
+        assert_eq!(delivered.await.expect("the relay was woken").1["status"], "confirmed");
+    }
+
     async fn each_injected_fault_is_observable(
         world: World,
         settings = &[("ORDERS_RELAY", "on"), ("ORDERS_RELAY_INTERVAL", "10ms"), ("ORDERS_RETRY_BASE", "1ms")],
