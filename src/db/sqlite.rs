@@ -16,6 +16,10 @@ use crate::config::DatabaseUrl;
 /// The size in bytes to which SQLite truncates the write-ahead log (WAL) whenever it restarts it.
 pub(super) const WAL_SIZE_LIMIT: u64 = 64 * 1024 * 1024;
 
+/// The WAL's length, in pages of 4 KiB, at which a commit copies it to the database. An order writes
+/// about 25 pages, so SQLite's default of 1,000 would sync the database for every fortieth.
+const CHECKPOINT_PAGES: u32 = 4_000;
+
 /// The suffixes of the files that make up a database, the main file first.
 pub(super) const FILE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
 
@@ -32,7 +36,8 @@ pub(super) fn connect(path: &Path) -> ConnectionResult<SqliteConnection> {
     // secure_delete: deleted rows may hold personal data.
     conn.batch_execute(&format!(
         "PRAGMA busy_timeout = 5000; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
-         PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = {WAL_SIZE_LIMIT}"
+         PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = {WAL_SIZE_LIMIT}; \
+         PRAGMA wal_autocheckpoint = {CHECKPOINT_PAGES}"
     ))
     .map_err(ConnectionError::CouldntSetupConfiguration)?;
     Ok(conn)
