@@ -216,9 +216,12 @@ fn scan_limit(db: &mut Db, tenant_id: &TenantId, filter: &Filter) -> Result<Opti
     Ok(end.filter(|end| filter.from.is_none_or(|from| from <= end.created_at)))
 }
 
-/// The predicate of the partial index `orders_not_confirmed`, if that index covers `status`.
+/// The predicate of the partial index `orders_with_rare_status`, if that index covers `status`.
 fn partial_index_predicate(status: Status) -> &'static str {
-    if status == Status::Confirmed { "1 = 1" } else { "orders.status <> 'confirmed'" }
+    match status {
+        Status::Accepted | Status::Confirmed => "1 = 1",
+        _ => "orders.status <> 'accepted' AND orders.status <> 'confirmed'",
+    }
 }
 
 /// The distinct ids of the orders that have `term` as a whole value: an id or number of the order
