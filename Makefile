@@ -33,8 +33,8 @@ test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, ng
 simulate: ## simulate orders between a shop and an ERP (options: SEQUENCES=1000000, SEED=0)
 	SEQUENCES=$(or $(SEQUENCES),1000000) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture
 
-bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10)
-	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))
+bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10, AGAINST=binary)
+	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(AGAINST),--against $(AGAINST))
 
 bench-growth: dist ## benchmark large tables, the desk, retention and long polls (options: ROWS=100000, ONLY=desk)
 	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS)) $(if $(ONLY),--only $(ONLY))

@@ -1,22 +1,28 @@
 """`make bench`: the service's throughput, compared with the database alone writing the same rows.
 
 The measurements are interleaved and repeated three times, so that a noisy machine affects all alike.
-`QUICK=1` runs one short round and only prints; `ONLY=backlog` runs one part.
+`QUICK=1` runs one short round and only prints; `ONLY=backlog` runs one part. `AGAINST=binary` also compares
+the service with another build. A full run fails if a result is beyond its limit.
 """
 
 import argparse
+import random
 import time
 from collections import defaultdict
 from contextlib import contextmanager
+from datetime import datetime
 from functools import partial
+from pathlib import Path
+from statistics import median
 
 import chart
 import report
-from fixtures import Erp, Postgres, Service
-from load import BASELINE, FIRST_ORDERS, NEXT, Figures, first_orders, pgbench, sqlite_alone, wrk
+from bulk_load import ORDER
+from fixtures import PROGRAM, TENANT, Erp, Postgres, Service, until
+from load import FIRST_ORDERS, NEXT, Figures, first_orders, pgbench, sqlite_alone, wrk
 
 # The lines of the table.
-STATEMENTS = "pgbench, an order in five statements"
+STATEMENTS = "pgbench, an order in six statements"
 AT_ONCE = "pgbench, an order in one statement"
 CREATE = "`POST /v1/orders`"
 SELECT = "pgbench, the query of a replay"
@@ -27,17 +33,20 @@ SQLITE_ALONE = "SQLite, one commit per order"
 SQLITE = "`POST /v1/orders` on SQLite"
 BACKLOG = "backlog to the ERP"
 SQLITE_BACKLOG = "backlog to the ERP on SQLite"
+IDLE = "to the sandbox ERP when idle, median ms"
 # × is the ratio to the first line of the same number at a time.
 HEAD = ["", "connections", "×", *report.CELLS]
 
 BACKLOG_LENGTH = 2_000
+IDLE_ORDERS = 21
+# How often each of two builds is measured.
+PAIRS = 7
 
 
 @contextmanager
 def baseline(postgres):
-    """A database with the tables of the baseline, and its first orders."""
-    with postgres.database() as database:
-        postgres.query(database, (BASELINE / "schema.sql").read_text())
+    """A database with the service's tables and indexes, and the baseline's first orders."""
+    with postgres.database() as database, Service(postgres.url(database)):
         # Their numbers are above those of all that follow.
         first = f"--define=turn={10**8}", f"--transactions={FIRST_ORDERS // 16}"
         pgbench(postgres, database, "order_at_once.sql", 16, *first)
@@ -46,9 +55,9 @@ def baseline(postgres):
 
 
 @contextmanager
-def service_on(postgres):
+def service_on(postgres, program=PROGRAM):
     """The service on a database of the server, with its first orders."""
-    with postgres.database() as database, Service(postgres.url(database)) as service:
+    with postgres.database() as database, Service(postgres.url(database), program) as service:
         first_orders(postgres, database, service)
         yield service
 
@@ -79,7 +88,8 @@ def replays(postgres, seconds):
 def sqlite(_, seconds):
     """New orders on SQLite, and its limit: each waits once for the disk."""
     with Service() as service:
-        yield SQLITE_ALONE, 1, sqlite_alone(service.home / "alone.db", seconds)
+        yield SQLITE_ALONE, 1, sqlite_alone(service.home / "orders.db", seconds)
+    with Service() as service:
         yield SQLITE, 16, wrk(service.serve(), 16, seconds, "create", 1)
 
 
@@ -107,20 +117,59 @@ def deliver(service, seconds):
     return Figures(came, came / took, cpu=cpu / max(came, 1) * 1e6, memory=service.memory())
 
 
-def goals(figures):
-    """What we want to reach: what was measured, the least, and the aim, all in one unit."""
-    statements, create = figures[STATEMENTS, 16], figures[CREATE, 16]
-    base, reading = statements.rate, figures[SELECT, 16].rate / statements.rate
-    alone, flood = figures[SQLITE_ALONE, 1].rate, figures[STATEMENTS, 64].rate
+def idle_delivery(program):
+    """The median milliseconds from an order's transaction to the record of its delivery to the sandbox ERP."""
+
+    def one(number):
+        # Orders arrive at any moment between two polls of the relay.
+        time.sleep(random.uniform(0, 0.5))
+        path = service.post("/v1/orders", ORDER | {"externalOrderId": str(number)})["links"]["operation"]
+        end = until("the order is delivered", lambda: service.get(path).get("completedAt"))
+        took = datetime.fromisoformat(end) - datetime.fromisoformat(service.get(path)["createdAt"])
+        return took.total_seconds() * 1000
+
+    with Service(program=program) as service:
+        service.run("erp", "set", "--tenant", TENANT, "--kind", "sandbox")
+        service.serve()
+        return median(map(one, range(IDLE_ORDERS)))
+
+
+def compare(postgres, seconds, other):
+    """The rows of a table: the other build, this one, and the median ratio of pairs of runs."""
+
+    def on_postgres(program):
+        with service_on(postgres, program) as service:
+            return wrk(service, 16, seconds, "create", NEXT).rate
+
+    def on_sqlite(program):
+        with Service(program=program) as service:
+            wrk(service.serve(), 16, 1, "create", 1, FIRST_ORDERS)
+            return wrk(service, 16, seconds, "create", NEXT).rate
+
+    for name, measure in (("PostgreSQL", on_postgres), ("SQLite", on_sqlite)):
+        before, now = [], []
+        for pair in range(PAIRS):
+            turns = [(before, other), (now, PROGRAM)]
+            for rates, program in reversed(turns) if pair % 2 else turns:
+                rates.append(measure(program))
+        ratios = [new / old for old, new in zip(before, now, strict=True)]
+        ratio = f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+        yield [f"new orders per second, {name}", report.number(median(before)), report.number(median(now)), ratio]
+    yield [IDLE, *(report.number(idle_delivery(program)) for program in (other, PROGRAM)), ""]
+
+
+def limits(measured):
+    """What counts as a regression: each result with its floor and its ceiling, of which it has one."""
+    rate = {key: report.medians(runs).rate for key, runs in measured.items()}
+    base = rate[STATEMENTS, 16]
     return [
-        ("new orders, 16 connections", create.rate / base, 0.9, 1.0, "× baseline"),
-        ("new orders, 64 connections", figures[CREATE, 64].rate / flood, 1.1, 1.28, "× baseline"),
-        ("p99 latency, 16 connections", create.p99 / statements.p99, 1, None, "× baseline, at most"),
-        ("replays of many keys", figures[REPLAY_MANY, 16].rate / base, 1.5, 0.8 * reading, "× baseline"),
-        ("replays of one key", figures[REPLAY_ONE, 16].rate / base, 1.5, 0.8 * reading, "× baseline"),
-        ("new orders on SQLite", figures[SQLITE, 16].rate / alone, 0.8, 0.9, "× one commit per order"),
-        ("backlog, PostgreSQL", figures[BACKLOG, 4].rate, 500, create.rate, "orders per second"),
-        ("backlog, SQLite", figures[SQLITE_BACKLOG, 4].rate, 500, figures[SQLITE, 16].rate, "orders per second"),
+        ("new orders, 16 connections, × baseline", rate[CREATE, 16] / base, 0.7, None),
+        ("new orders, 64 connections, × baseline", rate[CREATE, 64] / rate[STATEMENTS, 64], 0.9, None),
+        ("replays of many keys, × baseline", rate[REPLAY_MANY, 16] / base, 1.2, None),
+        ("new orders on SQLite, × SQLite alone", rate[SQLITE, 16] / rate[SQLITE_ALONE, 1], 0.6, None),
+        ("backlog on PostgreSQL, × baseline", rate[BACKLOG, 4] / base, 0.2, None),
+        (IDLE, idle_delivery(PROGRAM), None, 50),
+        ("peak memory, MB", max(run.memory or 0 for runs in measured.values() for run in runs) * 2**20 / 1e6, None, 50),
     ]
 
 
@@ -132,14 +181,12 @@ def line(measured, key, runs):
     return [title, str(at_a_time), report.number(ratio), *report.cells(runs)]
 
 
-def write(machine, measured):
+def write(machine, measured, limited):
     """Writes the page and its picture."""
     figures = {key: report.medians(runs) for key, runs in measured.items()}
     results = report.table(HEAD, [line(measured, key, runs) for key, runs in measured.items()])
-    reached = [[name, *map(report.number, values), unit] for name, *values, unit in goals(figures)]
-    report.put(
-        "make bench", f"{machine}.\n\n{results}\n\n{report.table(['', 'measured', 'minimum', 'goal', ''], reached)}"
-    )
+    rows = [[name, *map(report.number, values)] for name, *values in limited]
+    report.put("make bench", f"{machine}.\n\n{results}\n\n{report.table(['', 'measured', 'floor', 'ceiling'], rows)}")
 
     def bar(name, *key):
         rates = [run.rate for run in measured[key]]
@@ -147,7 +194,7 @@ def write(machine, measured):
 
     groups = {
         f"concurrency {connections}": [
-            bar("PostgreSQL alone, five statements", STATEMENTS, connections),
+            bar("PostgreSQL alone, six statements", STATEMENTS, connections),
             bar("PostgreSQL alone, one statement", AT_ONCE, connections),
             bar("the service", CREATE, connections),
         ]
@@ -164,6 +211,7 @@ def main():
     arguments.add_argument("--quick", action="store_true", help="one short round, which writes no page")
     arguments.add_argument("--only", default="", help="the part to measure, such as orders-16; it writes no page")
     arguments.add_argument("--seconds", type=int, default=10, help="the length of each measurement")
+    arguments.add_argument("--against", type=Path, help="another build; with --only against, nothing else runs")
     asked = arguments.parse_args()
     rounds, seconds = (1, 3) if asked.quick else (3, asked.seconds)
     parts = {f"orders-{connections}": partial(orders, connections=connections) for connections in (1, 16, 64)}
@@ -171,14 +219,26 @@ def main():
     chosen = [part for name, part in parts.items() if name.startswith(asked.only)]
     measured = defaultdict(list)
     with Postgres() as postgres:
-        machine = report.machine(postgres)
+        machine = f"{report.machine(postgres)}, {seconds} s per measurement"
+        if asked.against:
+            other = asked.against.resolve()
+            with Service(program=other) as service:
+                head = ["", service.run("--version"), "this build", "ratio"]
+            table = report.table(head, compare(postgres, seconds, other))
+            print(table, flush=True)
+            if not asked.quick:
+                report.put("make bench AGAINST", f"{machine}.\n\n{table}")
         print(report.aligned(HEAD))
         for part in chosen * rounds:
             for *key, figures in part(postgres, seconds):
                 measured[*key].append(figures)
                 print(report.aligned(line(measured, key, [figures])), flush=True)
     if not asked.quick and not asked.only:
-        write(f"{machine}, {seconds} s per measurement", measured)
+        limited = limits(measured)
+        write(machine, measured, limited)
+        beyond = [name for name, value, floor, ceiling in limited if (value < floor if floor else value > ceiling)]
+        if beyond:
+            raise SystemExit(f"beyond the limit: {'; '.join(beyond)}")
 
 
 if __name__ == "__main__":

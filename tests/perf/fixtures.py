@@ -182,8 +182,9 @@ def find_postgres():
 class Service(Place):
     """The service as it is released, with its defaults, on an empty database."""
 
-    def __init__(self, url=None):
+    def __init__(self, url=None, program=PROGRAM):
         super().__init__()
+        self.program = program
         self.address = f"127.0.0.1:{free_port()}"
         self.settings = {
             "DATABASE_URL": url or f"sqlite://{self.home}/orders.db",
@@ -198,7 +199,7 @@ class Service(Place):
 
     def run(self, *arguments):
         """Runs a command of an operator, and returns what it prints."""
-        command = [PROGRAM, *arguments]
+        command = [self.program, *arguments]
         done = subprocess.run(command, env=self.settings, cwd=self.home, capture_output=True, text=True)
         if done.returncode != 0:
             raise SystemExit(f"order-service {' '.join(arguments)} failed:\n{done.stderr}")
@@ -212,7 +213,7 @@ class Service(Place):
     def serve(self, **settings):
         """Starts it, and returns when it is ready."""
         self.stop()
-        self.process = start(self.home, PROGRAM, "serve", env=self.settings | settings)
+        self.process = start(self.home, self.program, "serve", env=self.settings | settings)
         until("the service is ready", self.is_ready)
         return self
 
@@ -259,14 +260,15 @@ class Service(Place):
             return json.load(response)
 
     def post(self, path, body):
-        """Submits a command under a new key."""
+        """Submits a command under a new key, and returns the response."""
         headers = {
             "Authorization": f"Bearer {self.key}",
             "Content-Type": "application/json",
             "Idempotency-Key": str(uuid.uuid4()),
         }
         request = urllib.request.Request(f"http://{self.address}{path}", json.dumps(body).encode(), headers)
-        urllib.request.urlopen(request).close()
+        with urllib.request.urlopen(request) as response:
+            return json.load(response)
 
     def page(self, path, cookie):
         """The text of a page of the desk, after any redirect."""

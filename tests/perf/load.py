@@ -78,10 +78,10 @@ def first_orders(postgres, database, service):
 
 
 def sqlite_alone(file, seconds):
-    """One connection that writes one order after the other: each waits once for the disk."""
+    """One connection that writes one order after the other to a migrated database: each waits once for the disk."""
     database = sqlite3.connect(file, isolation_level=None)
     database.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON;")
-    database.executescript((BASELINE / "schema.sql").read_text())
+    database.execute("PRAGMA wal_autocheckpoint = 4000")
     lines = (BASELINE / "order.sql").read_text().splitlines()
     statements = "\n".join(line for line in lines if not line.startswith(("\\", "--"))).split(";")
     latencies = []
