@@ -196,7 +196,7 @@ impl Storage {
         match topology.place {
             Place::Sqlite => Self { url: sqlite(home), sqlite: Some(sqlite(home)), ..none },
             Place::SqliteOnVolume => {
-                let volume = Volume::mount(24);
+                let volume = Volume::mount(64);
                 let url = sqlite(volume.path());
                 Self { url: url.clone(), sqlite: Some(url), volume: Some(volume), ..none }
             }
