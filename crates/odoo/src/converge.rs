@@ -23,6 +23,7 @@ mod credits;
 mod details;
 mod invoice;
 mod lines;
+mod outflows;
 mod payouts;
 mod position;
 mod settle;

@@ -5,6 +5,7 @@ use order_service::commands::amend_order::AmendOrder;
 use order_service::commands::withdraw_refund::WithdrawRefund;
 use serde_json::json;
 
+use crate::odoo::server::Odoo;
 use support::world::{World, on_postgres};
 
 mod fixture;
@@ -156,6 +157,41 @@ on_postgres! {
         tenant.create("account.move", &json!({"move_type": "out_invoice", "ref": "unlinked", "partner_id": tenant.odoo.id("res_partner")}));
         firm.ship("unlinked", 3).await;
         firm.expect(" | 41.65", &["invoicing_incomplete"]);
+    }
+
+    async fn money_returned_without_a_payment_is_not_paid_out_again(world: World) {
+        let firm = Firm::open(&world);
+        let tenant = &firm.tenant;
+        let odoo = &tenant.odoo;
+        firm.connect(&["--invoice", "paid", "--pay-out-refunds"]);
+        let order_id = firm.sell("1045", ON_ORDER).await;
+        let customer = odoo.id("res_partner WHERE id IN (SELECT partner_id FROM account_payment)");
+        let used = "id IN (SELECT account_id FROM account_move_line)";
+        let receivable = odoo.id(&format!("account_account WHERE account_type = 'asset_receivable' AND {used}"));
+        let debit = json!({"account_id": receivable, "partner_id": customer, "debit": 5});
+        let credit = json!({"account_id": odoo.id("account_account WHERE account_type = 'asset_cash'"), "credit": 5});
+        let entry = tenant.create("account.move", &json!({"ref": "Order 1045", "line_ids": [[0, 0, debit], [0, 0, credit]]}));
+        tenant.press("account.move", "action_post");
+        firm.refund(&order_id, "1", "5.00", 0).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -5.00 matched | 41.65", &[]);
+
+        // From here on, only the match ties the entry to the order.
+        tenant.change("account.move", &format!("id = {entry}"), &json!({"ref": "Transfer"}));
+        firm.refund(&order_id, "2", "2.00", 0).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -5.00 matched, -2.00 matched | 41.65, -2.00", &[]);
+
+        // Only full accountants may enter bank statements.
+        let accountants = odoo.id("res_groups WHERE id IN (SELECT res_id FROM ir_model_data WHERE name = 'group_account_user')");
+        let groups = if Odoo::version() < 19 { "groups_id" } else { "group_ids" };
+        tenant.change("res.users", "login = 'admin'", &json!({groups: [[4, accountants]]}));
+        let label = format!("Refund of {}", odoo.lines("name", "sale_order")[0]);
+        let bank = odoo.id("account_journal WHERE type = 'bank'");
+        tenant.create("account.bank.statement.line", &json!({"journal_id": bank, "payment_ref": label, "amount": -3}));
+        firm.refund(&order_id, "3", "3.00", 0).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -5.00 matched, -2.00 matched, -3.00 open | 41.65, -2.00", &[]);
     }
 
     async fn bookings_get_their_local_day_and_an_export_its_account(world: World) {

@@ -18,6 +18,8 @@ use crate::{Session, linked_id, state};
 /// The model of invoices and credit notes.
 pub(crate) const DOCUMENT: &str = "account.move";
 
+pub(super) const JOURNAL_ITEM: &str = "account.move.line";
+
 const FIELDS: &[&str] = &[
     "name",
     "state",
@@ -172,7 +174,7 @@ impl Session<'_> {
         }
         let names = self.names_of(DOCUMENT, &ids(&records)).await?;
         let domain = json!([["move_id", "in", ids(&records)], ["display_type", "=", "product"]]);
-        let rows = self.api.search("account.move.line", domain, ROW_FIELDS).await?;
+        let rows = self.api.search(JOURNAL_ITEM, domain, ROW_FIELDS).await?;
         let document = |record: &Json| {
             let id = value::id(record, &["id"])?;
             let name = names.text(&id.to_string()).unwrap_or_default();

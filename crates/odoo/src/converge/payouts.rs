@@ -9,6 +9,7 @@ use model::ledger::RefundEntry;
 use rust_decimal::Decimal;
 use serde_json::json;
 
+use super::outflows::Outflow;
 use super::snapshot::{Sale, figure};
 use super::{Goal, Problems};
 use crate::external_id::ExternalId;
@@ -45,7 +46,9 @@ pub(super) struct Payment {
     journal: i64,
     partner: Option<i64>,
     /// The id of its journal entry.
-    pub(super) entry: Option<i64>,
+    entry: Option<i64>,
+    /// The journal item of an [`Outflow`], whose entry can be about other sales too.
+    pub(super) item: Option<i64>,
 }
 
 /// The part of a refund that is to leave the journal of a payment.
@@ -142,10 +145,42 @@ impl Session<'_> {
                 journal: linked_id(record, "journal_id")?,
                 partner: linked_id(record, "partner_id"),
                 entry: linked_id(record, "move_id"),
+                item: None,
             })
         };
-        Ok(records.iter().filter_map(payment).collect())
+        let mut payments: Vec<Payment> = records.iter().filter_map(payment).collect();
+        if !goal.ledger.refunds.is_empty() {
+            let outflows = self.read_outflows(sale, &journal_entries(sale, &payments)).await?;
+            add_outflows(&mut payments, outflows);
+        }
+        Ok(payments)
     }
+}
+
+/// The ids of the journal entries of a sale's documents and payments.
+pub(super) fn journal_entries(sale: &Sale, payments: &[Payment]) -> Vec<i64> {
+    let documents = sale.books.counted().map(|document| document.id);
+    documents.chain(payments.iter().filter_map(|payment| payment.entry)).collect()
+}
+
+/// Adds outflows as payouts of staff, except those with which the bank only confirms a payout.
+fn add_outflows(payments: &mut Vec<Payment>, mut outflows: Vec<Outflow>) {
+    for payout in payments.iter().filter(|payment| payment.role != Role::Received && payment.status == Status::Posted) {
+        // Since Odoo 18 a payment can leave the journal entry to its statement line.
+        let confirms = |one: &Outflow| one.amount == payout.amount && (one.is_in_suspense || payout.entry.is_none());
+        if let Some(place) = outflows.iter().position(confirms) {
+            outflows.remove(place);
+        }
+    }
+    payments.extend(outflows.into_iter().map(|Outflow { item, journal, amount, .. }| Payment {
+        role: Role::Manual,
+        status: Status::Posted,
+        amount,
+        journal,
+        partner: None,
+        entry: None,
+        item: Some(item),
+    }));
 }
 
 /// The money that a refund has moved.
@@ -207,7 +242,7 @@ mod tests {
     }
 
     fn payment(role: Role, amount: i64, journal: i64) -> Payment {
-        Payment { role, status: Status::Posted, amount: amount.into(), journal, partner: None, entry: None }
+        Payment { role, status: Status::Posted, amount: amount.into(), journal, partner: None, entry: None, item: None }
     }
 
     /// The amounts and journals for a refund of 40, of which 10 moved no money. Staff have an older one of 20.
@@ -226,6 +261,19 @@ mod tests {
         assert_eq!(plan(&[]), [""; 0]);
         assert_eq!(plan(&[payment(Role::Received, 100, 1)]), ["30 from 1"]);
         assert_eq!(plan(&[payment(Role::Received, 25, 1), payment(Role::Received, 9, 2)]), ["5 from 1", "9 from 2"]);
+    }
+
+    #[test]
+    fn a_statement_line_counts_unless_it_confirms_a_payout() {
+        let after = |amount: i64, is_in_suspense, entry| {
+            let mut payments = vec![payment(Role::Received, 100, 1), Payment { entry, ..payment(Role::Manual, 20, 1) }];
+            add_outflows(&mut payments, vec![Outflow { item: 1, journal: 1, amount: amount.into(), is_in_suspense }]);
+            plan(&payments)
+        };
+        assert_eq!(after(30, true, Some(1)), [""; 0]);
+        assert_eq!(after(20, false, Some(1)), ["10 from 1"]);
+        assert_eq!(after(20, true, Some(1)), ["30 from 1"]);
+        assert_eq!(after(20, false, None), ["30 from 1"]);
     }
 
     #[test]

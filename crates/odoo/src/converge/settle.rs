@@ -10,11 +10,11 @@ use connector::{Failure, Receipt};
 use rust_decimal::Decimal;
 use serde_json::json;
 
+use super::books::JOURNAL_ITEM;
+use super::payouts::journal_entries;
 use super::snapshot::{Sale, figure};
 use super::{Goal, Problems};
 use crate::{Session, linked_id};
-
-const JOURNAL_ITEM: &str = "account.move.line";
 
 impl Session<'_> {
     pub(crate) async fn settle(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
@@ -50,10 +50,11 @@ impl Session<'_> {
     /// Sets the open items of the sale's documents and payments off against each other.
     async fn match_receivables(&self, goal: &Goal<'_>, sale: &Sale) -> Result<(), Failure> {
         let payments = self.read_payments(goal, sale).await?;
-        let documents = sale.books.counted().map(|document| document.id);
-        let entries: Vec<i64> = documents.chain(payments.iter().filter_map(|payment| payment.entry)).collect();
+        let outflows: Vec<i64> = payments.iter().filter_map(|payment| payment.item).collect();
         let domain = json!([
-            ["move_id", "in", entries],
+            "|",
+            ["move_id", "in", journal_entries(sale, &payments)],
+            ["id", "in", outflows],
             ["parent_state", "=", "posted"],
             ["account_id.account_type", "=", "asset_receivable"],
             ["reconciled", "=", false],
