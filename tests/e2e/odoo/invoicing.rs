@@ -194,6 +194,28 @@ on_postgres! {
         firm.expect("41.65 matched, -5.00 matched, -2.00 matched, -3.00 open | 41.65, -2.00", &[]);
     }
 
+    async fn a_refund_beyond_the_booked_payments_is_an_issue_until_staff_book_it(world: World) {
+        let firm = Firm::open(&world);
+        let tenant = &firm.tenant;
+        firm.connect(&["--pay-out-refunds"]);
+        let order_id = tenant.order("1", order(ON_ORDER, 3)).await;
+        firm.pay(&order_id, "5.00").await;
+        let transfer = json!({"orderId": order_id, "amount": "36.65", "currency": "EUR", "method": "bacs"});
+        tenant.shop.post("/v1/payments", "transfer", &transfer).await.expect(201);
+        firm.refund(&order_id, "1", "5.00", 0).await;
+        firm.settle().await;
+        firm.refund(&order_id, "2", "3.00", 0).await;
+        firm.settle().await;
+        firm.expect("-5.00 draft, -3.00 draft | 5.00, -5.00", &["order.settled"]);
+
+        let memo = format!("{} refund 2", tenant.odoo.lines("name", "sale_order")[0]);
+        let customer = tenant.odoo.id("res_partner WHERE id IN (SELECT partner_id FROM account_payment)");
+        tenant.create("account.payment", &json!({"payment_type": "outbound", "partner_id": customer, "amount": 3, "memo": memo}));
+        tenant.press("account.payment", "action_post");
+        firm.settle().await;
+        firm.expect("-5.00 draft, -3.00 draft | 5.00, -5.00, -3.00", &[]);
+    }
+
     async fn bookings_get_their_local_day_and_an_export_its_account(world: World) {
         let firm = Firm::open(&world);
         let tenant = &firm.tenant;

@@ -18,15 +18,15 @@ use crate::payment::{Direction, PAYMENT, memo};
 use crate::period::Journal;
 use crate::{Session, linked_id, state};
 
-const FIELDS: &[&str] = &["state", "payment_type", "amount", "journal_id", "partner_id", "move_id"];
+const FIELDS: &[&str] = &["state", "payment_type", "amount", "journal_id", "partner_id", "move_id", "memo"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Role {
     /// A payment of the customer that we have booked.
     Received,
-    /// Our payout of the refund with this id.
+    /// The payout of the refund with this id: ours, or one to which staff have given its memo.
     Payout(String),
-    /// A payout by staff.
+    /// Any other payout by staff.
     Manual,
 }
 
@@ -58,17 +58,39 @@ struct Payout<'a> {
     amount: Decimal,
 }
 
+struct Plan<'a> {
+    payouts: Vec<Payout<'a>>,
+    /// The parts of refunds for which no journal has anything left.
+    uncovered: Vec<(&'a RefundEntry, Decimal)>,
+}
+
 impl Session<'_> {
     /// Returns whether a payout fell into a locked period.
-    pub(super) async fn pay_out(&self, goal: &Goal<'_>, refund_ids: &[String], sale: &Sale) -> Result<bool, Failure> {
+    pub(super) async fn pay_out(
+        &self,
+        goal: &Goal<'_>,
+        refund_ids: &[String],
+        sale: &Sale,
+        problems: &mut Problems,
+    ) -> Result<bool, Failure> {
         let mut is_locked = false;
         let payments = self.read_payments(goal, sale).await?;
-        for Payout { refund, against, amount } in missing(&goal.ledger.refunds, refund_ids, &payments) {
+        let plan = missing(&goal.ledger.refunds, refund_ids, &payments);
+        let digits = goal.order.minor_digits() as usize;
+        for (refund, amount) in plan.uncovered {
+            problems.add(format!(
+                "{amount:.digits$} {} of a refund are not booked as paid out, because nothing is left of the order's \
+                 booked payments; book an outgoing payment with the memo '{}' in the journal that the money has left",
+                goal.order.currency,
+                memo(&sale.record, &payout_name(refund)),
+            ));
+        }
+        for Payout { refund, against, amount } in plan.payouts {
             let refund_id = refund.id.as_deref().unwrap_or_default();
             let journal = against.journal;
             let id =
                 ExternalId::of(&[self.tenant, "payout", &goal.delivery.reference, refund_id, &journal.to_string()]);
-            let name = format!("refund {}", refund.refund.external_refund_id.as_deref().unwrap_or(refund_id));
+            let name = payout_name(refund);
             let booking = Booking { journal, name, amount, day: self.refund_day(goal, sale, refund) };
             is_locked |= self.note_locked_period(sale.id, Journal::Payments, "payout", booking.day).await?;
             self.book(&sale.record, against.partner, Direction::Outbound, &id, &booking).await?;
@@ -131,7 +153,13 @@ impl Session<'_> {
                 Some(refund_id) => Role::Payout(refund_id),
                 None if part("payment").is_some() => Role::Received,
                 None if ExternalId::is_of_tenant(name, self.tenant) => return None,
-                None => (record.text("payment_type") == Some("outbound")).then_some(Role::Manual)?,
+                None if record.text("payment_type") != Some("outbound") => return None,
+                None => {
+                    let text = record.text("memo").unwrap_or_default();
+                    let named =
+                        goal.ledger.refunds.iter().find(|entry| memo(&sale.record, &payout_name(entry)) == text);
+                    named.and_then(|entry| entry.id.clone()).map_or(Role::Manual, Role::Payout)
+                }
             };
             let status = match state(record) {
                 "draft" if !reset.contains(&id) => Status::Draft,
@@ -183,6 +211,11 @@ fn add_outflows(payments: &mut Vec<Payment>, mut outflows: Vec<Outflow>) {
     }));
 }
 
+/// What follows the sale's number in the memo of a refund's payout.
+fn payout_name(entry: &RefundEntry) -> String {
+    format!("refund {}", entry.refund.external_refund_id.as_deref().or(entry.id.as_deref()).unwrap_or_default())
+}
+
 /// The money that a refund has moved.
 fn returned(entry: &RefundEntry) -> Decimal {
     entry.refund.amount - entry.split.waived
@@ -194,7 +227,7 @@ fn posted(payments: &[Payment], is_meant: impl Fn(&Payment) -> bool) -> Decimal 
 }
 
 /// The payouts that the refunds with these ids lack. One that staff have cancelled is not made again.
-fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a [Payment]) -> Vec<Payout<'a>> {
+fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a [Payment]) -> Plan<'a> {
     let is_of = |payment: &Payment, refund: &RefundEntry| matches!(&payment.role, Role::Payout(id) if refund.id.as_ref() == Some(id));
     let is_ours = |refund: &RefundEntry| {
         refund.id.as_ref().is_some_and(|id| refund_ids.contains(id))
@@ -207,6 +240,9 @@ fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a 
     let mut refunds: Vec<&RefundEntry> = refunds.iter().collect();
     refunds.sort_by_key(|refund| is_ours(refund));
 
+    // Whoever books an order's payments also books its payouts.
+    let has_received = posted(payments, |payment| payment.role == Role::Received) > Decimal::ZERO;
+    let mut uncovered = Vec::new();
     let mut payouts: Vec<Payout<'_>> = Vec::new();
     for refund in refunds {
         let unpaid = (returned(refund) - posted(payments, |payment| is_of(payment, refund))).max(Decimal::ZERO);
@@ -225,10 +261,13 @@ fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a 
                 payouts.push(Payout { refund, against, amount });
             }
         }
+        if rest > Decimal::ZERO && has_received && is_ours(refund) {
+            uncovered.push((refund, rest));
+        }
     }
     // The others have only used up their share of the payments.
     payouts.retain(|payout| is_ours(payout.refund));
-    payouts
+    Plan { payouts, uncovered }
 }
 
 #[cfg(test)]
@@ -252,15 +291,20 @@ mod tests {
             refund: body(&json!({"orderId": "o", "amount": amount, "currency": "EUR"})),
             split: body(&json!({"repaid": "0", "waived": waived})),
         });
-        let payouts = missing(&refunds, &["new".to_owned()], payments);
-        payouts.iter().map(|payout| format!("{} from {}", payout.amount, payout.against.journal)).collect()
+        let Plan { payouts, uncovered } = missing(&refunds, &["new".to_owned()], payments);
+        let payouts = payouts.iter().map(|payout| format!("{} from {}", payout.amount, payout.against.journal));
+        payouts.chain(uncovered.iter().map(|(_, amount)| format!("{amount} uncovered"))).collect()
     }
 
     #[test]
     fn a_journal_pays_out_no_more_than_it_has_received() {
         assert_eq!(plan(&[]), [""; 0]);
         assert_eq!(plan(&[payment(Role::Received, 100, 1)]), ["30 from 1"]);
-        assert_eq!(plan(&[payment(Role::Received, 25, 1), payment(Role::Received, 9, 2)]), ["5 from 1", "9 from 2"]);
+        assert_eq!(
+            plan(&[payment(Role::Received, 25, 1), payment(Role::Received, 9, 2)]),
+            ["5 from 1", "9 from 2", "16 uncovered"]
+        );
+        assert_eq!(plan(&[payment(Role::Received, 15, 1)]), ["30 uncovered"]);
     }
 
     #[test]

@@ -38,7 +38,8 @@ impl Session<'_> {
                 is_locked |= problems.catch(self.invoice(&goal, settlement, &mut sale).await)? == Some(true);
             }
             if bookkeeping.pay_out_refunds && !settlement.payouts.is_empty() {
-                is_locked |= problems.catch(self.pay_out(&goal, &settlement.payouts, &sale).await)? == Some(true);
+                let paid_out = self.pay_out(&goal, &settlement.payouts, &sale, &mut problems).await;
+                is_locked |= problems.catch(paid_out)? == Some(true);
             }
             problems.catch(self.match_receivables(&goal, &sale).await)?;
         }
