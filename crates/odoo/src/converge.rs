@@ -31,7 +31,7 @@ mod snapshot;
 mod stop;
 mod warning;
 
-pub(super) use books::{DOCUMENT, number_of};
+pub(super) use books::{DOCUMENT, number_of, share};
 pub(super) use credit_notes::of_credit_note;
 use snapshot::Sale;
 pub(super) use snapshot::{Price, figure, id_list, is_open};

@@ -216,6 +216,28 @@ on_postgres! {
         firm.expect("-5.00 draft, -3.00 draft | 5.00, -5.00, -3.00", &[]);
     }
 
+    async fn a_collective_invoice_counts_for_each_sale_with_its_share(world: World) {
+        let firm = Firm::open(&world);
+        let tenant = &firm.tenant;
+        firm.connect(&["--invoice", "shipped"]);
+        firm.sell("first", ON_ORDER).await;
+        let first = tenant.odoo.id("sale_order");
+        let order_id = firm.sell("second", ON_ORDER).await;
+        tenant.create("sale.advance.payment.inv", &json!({"sale_order_ids": [first, tenant.odoo.id("sale_order")]}));
+        tenant.press("sale.advance.payment.inv", "create_invoices");
+        let invoices = || tenant.odoo.lines("round(amount_total, 2), state", "account_move WHERE move_type = 'out_invoice'");
+        firm.ship("first", 3).await;
+        assert_eq!(invoices(), ["83.30 draft"]);
+
+        tenant.press("account.move", "action_post");
+        tenant.submit::<AmendOrder>(&order_id, &fixture::named("second", order(ON_ORDER, 4))).await;
+        firm.pay(&order_id, "11.90").await;
+        firm.settle().await;
+        firm.ship("second", 4).await;
+        assert_eq!(invoices(), ["83.30 posted", "11.90 posted"]);
+        firm.expect("11.90 matched | 41.65, 11.90", &[]);
+    }
+
     async fn bookings_get_their_local_day_and_an_export_its_account(world: World) {
         let firm = Firm::open(&world);
         let tenant = &firm.tenant;

@@ -11,7 +11,7 @@ use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::goods::{Transfers, is_invoiced_on_delivery};
-use crate::converge::{DOCUMENT, Price, figure, id_list, number_of};
+use crate::converge::{DOCUMENT, Price, figure, id_list, number_of, share};
 use crate::external_id::ExternalId;
 use crate::lookup::ids;
 use crate::{Session, is_draft, state};
@@ -73,21 +73,19 @@ struct Share<'a> {
 }
 
 impl<'a> Share<'a> {
-    /// In a document for several sales, rows without a link count for the first of them.
+    /// A document without any link counts for the first sale that it names.
     fn of(Booked { record, is_ours }: &'a Booked, sale: &Json) -> Option<Share<'a>> {
         let sale_id = id(sale, &["id"])?;
-        let all = records(record, "invoice_line_ids");
+        let all: Vec<&Json> = records(record, "invoice_line_ids").iter().collect();
         let sale_of = |row: &Json| id(records(row, "sale_line_ids").first()?, &["order_id"]);
-        let is_first = match all.iter().filter_map(sale_of).min() {
-            Some(first) => first == sale_id,
-            None => origins(record).min()? == sale.text("name")?,
-        };
-        let rows: Vec<&Json> = all.iter().filter(|row| sale_of(row).map_or(is_first, |id| id == sale_id)).collect();
-        let total = if rows.len() == all.len() { figure(record, "amount_total") } else { sum(rows.iter().copied()) };
+        if all.iter().all(|row| sale_of(row).is_none()) && origins(record).min()? != sale.text("name")? {
+            return None;
+        }
+        let (rows, total) = share(record, &all, sale_id, sale_of)?;
         let is_invoice = record.text("move_type") == Some("out_invoice");
         let kind = if is_invoice { DocumentKind::Invoice } else { DocumentKind::CreditNote };
         let is_reversal = !is_invoice && !is_ours && record.text("ref") != sale.text("client_order_ref");
-        (is_first || !rows.is_empty()).then_some(Share { record, kind, rows, total, is_reversal })
+        Some(Share { record, kind, rows, total, is_reversal })
     }
 
     fn signed(&self, figure: Decimal) -> Decimal {

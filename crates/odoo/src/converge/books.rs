@@ -1,5 +1,7 @@
 //! The invoices and credit notes of a sale, whoever has made them.
 
+use std::collections::HashMap;
+
 use chrono::NaiveDate;
 use connector::Failure;
 use connector::erp::value;
@@ -13,7 +15,7 @@ use super::Goal;
 use super::snapshot::{Price, Sale, figure, id_list};
 use crate::external_id::ExternalId;
 use crate::lookup::ids;
-use crate::{Session, linked_id, state};
+use crate::{SALE_LINE, Session, linked_id, state};
 
 /// The model of invoices and credit notes.
 pub(crate) const DOCUMENT: &str = "account.move";
@@ -70,6 +72,8 @@ pub(super) struct Document {
     pub(super) was_posted: bool,
     /// Whether it has the sale's reference, as documents do that are made from the sale. A reversal has not.
     pub(super) is_from_sale: bool,
+    /// Whether it is for other sales too. Its total and its rows are then this sale's share.
+    pub(super) is_collective: bool,
     pub(super) day: Option<NaiveDate>,
     pub(super) partner: Option<i64>,
     pub(super) total: Decimal,
@@ -175,10 +179,14 @@ impl Session<'_> {
         let names = self.names_of(DOCUMENT, &ids(&records)).await?;
         let domain = json!([["move_id", "in", ids(&records)], ["display_type", "=", "product"]]);
         let rows = self.api.search(JOURNAL_ITEM, domain, ROW_FIELDS).await?;
+        let sales = self.sales_of_lines(sale, &rows).await?;
+        let sale_of = |row: &Json| sales.get(id_list(row, "sale_line_ids").first()?).copied();
         let document = |record: &Json| {
             let id = value::id(record, &["id"])?;
             let name = names.text(&id.to_string()).unwrap_or_default();
             let kind = self.kind(record, name);
+            let all: Vec<&Json> = rows.iter().filter(|row| linked_id(row, "move_id") == Some(id)).collect();
+            let (own, total) = share(record, &all, sale.id, sale_of)?;
             Some(Document {
                 id,
                 number: number_of(record),
@@ -186,15 +194,29 @@ impl Session<'_> {
                 kind,
                 was_posted: record.get("posted_before") == Some(&Json::Bool(true)),
                 is_from_sale: record.text("ref") == sale.record.text("client_order_ref"),
+                is_collective: own.len() < all.len(),
                 day: record.text("invoice_date").and_then(|day| day.parse().ok()),
                 partner: linked_id(record, "partner_id"),
-                total: figure(record, "amount_total"),
-                rows: rows.iter().filter(|row| linked_id(row, "move_id") == Some(id)).map(document_row).collect(),
+                total,
+                rows: own.into_iter().map(document_row).collect(),
             })
         };
         let mut documents: Vec<Document> = records.iter().filter_map(document).collect();
         documents.sort_by_key(|document| document.id);
         Ok(Books(documents))
+    }
+
+    /// The id of the sale for each line that these rows are linked to.
+    async fn sales_of_lines(&self, sale: &Sale, rows: &[Json]) -> Result<HashMap<i64, i64>, Failure> {
+        let own = id_list(&sale.record, "order_line");
+        let mut sales: HashMap<i64, i64> = own.into_iter().map(|line| (line, sale.id)).collect();
+        let linked = rows.iter().flat_map(|row| id_list(row, "sale_line_ids"));
+        let others: Vec<i64> = linked.filter(|line| !sales.contains_key(line)).collect();
+        if !others.is_empty() {
+            let lines = self.api.search(SALE_LINE, json!([["id", "in", others]]), &["order_id"]).await?;
+            sales.extend(lines.iter().filter_map(|line| value::id(line, &["id"]).zip(linked_id(line, "order_id"))));
+        }
+        Ok(sales)
     }
 
     fn kind(&self, record: &Json, external_id: &str) -> Kind {
@@ -221,6 +243,23 @@ impl Session<'_> {
             _ => Status::Posted,
         }
     }
+}
+
+/// A sale's rows of a document, with their total, unless it is only for other sales. In a document
+/// for several sales, rows without a link count for the first of them.
+pub(crate) fn share<'a>(
+    document: &Json,
+    rows: &[&'a Json],
+    sale_id: i64,
+    sale_of: impl Fn(&Json) -> Option<i64>,
+) -> Option<(Vec<&'a Json>, Decimal)> {
+    let first = rows.iter().copied().filter_map(&sale_of).min().unwrap_or(sale_id);
+    let own: Vec<&Json> = rows.iter().copied().filter(|row| sale_of(row).unwrap_or(first) == sale_id).collect();
+    if own.len() == rows.len() {
+        return Some((own, figure(document, "amount_total")));
+    }
+    let total: Decimal = own.iter().map(|row| figure(row, "price_total")).sum();
+    (!own.is_empty()).then_some((own, total))
 }
 
 pub(crate) fn number_of(document: &Json) -> Option<String> {

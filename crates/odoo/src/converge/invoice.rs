@@ -115,9 +115,10 @@ fn shortfall(goal: &Goal<'_>, books: &Books) -> Option<Decimal> {
     Some(goal.ledger.balance().net_sale()? - booked)
 }
 
-/// Whether it is a draft, and not a posted document that staff have reset to work on it.
+/// Whether it is a draft that we may finish. Not so a posted document that staff have reset to work on
+/// it, nor a collective one, of which we check only a share.
 fn is_new(document: &Document) -> bool {
-    document.status == Status::Draft && !document.was_posted
+    document.status == Status::Draft && !document.was_posted && !document.is_collective
 }
 
 /// Whether the wizard has made it. For returned goods that are invoiced on delivery, it makes a credit note.
