@@ -146,7 +146,7 @@ impl Mapping<'_> {
             None => self.product(line)?,
         };
         // On an invoice, Odoo puts its own name of the product above a text that lacks it.
-        let text = if product.name.contains(named) { text.replacen(named, &product.name, 1) } else { text };
+        let text = if has_name(&product.name, named) { text.replacen(named, &product.name, 1) } else { text };
         let qty = self.units.quantity(*qty, unit, product).map_err(Failure::Rejected)?;
         let taxes = resolver.map_or(Ok(Vec::new()), |resolver| resolver.of_line(line))?;
         let mut row = vec![
@@ -228,6 +228,15 @@ impl Mapping<'_> {
     }
 }
 
+/// Whether a text has all of a name. A shop and Odoo punctuate the name of a variation differently.
+pub(super) fn has_name(text: &str, name: &str) -> bool {
+    fn words(text: &str) -> impl Iterator<Item = &str> {
+        let words = text.split_whitespace().map(|word| word.trim_matches(['(', ')', ',']));
+        words.filter(|word| !["", "-", "–", "/"].contains(word))
+    }
+    text.contains(name) || words(name).all(|word| words(text).any(|other| other == word))
+}
+
 fn rejected(text: String) -> Failure {
     Failure::Rejected(text)
 }
@@ -256,5 +265,18 @@ pub(super) fn totals<'a>(sale: &'a Json, lines: &str, order: &Order) -> Sale<'a>
         untaxed: amount("amount_untaxed"),
         total: amount("amount_total"),
         is_draft: is_draft(sale),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_name;
+
+    #[test]
+    fn a_variation_has_its_name_in_any_punctuation() {
+        assert!(has_name("[MUG-B] Mug (Blue)", "Mug - Blue"));
+        assert!(has_name("[TEE] Shirt (L, Blue)", "Shirt - Blue, L"));
+        assert!(!has_name("[TEE] Shirt (XL)", "Shirt - L"));
+        assert!(!has_name("[MUG] Mug", "Mug - Blue"));
     }
 }

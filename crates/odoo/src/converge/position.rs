@@ -21,7 +21,7 @@ use crate::Session;
 use crate::bundle::{Role, Roles};
 use crate::catalogue::{self, Catalogue, Product, Units};
 use crate::options::Options;
-use crate::sale::Mapping;
+use crate::sale::{Mapping, has_name};
 
 /// A line of the sale with what the ledger says of it. Quantities are in Odoo's unit.
 pub(super) struct Position<'a> {
@@ -169,7 +169,8 @@ impl Session<'_> {
                 let by_code = unnamed.iter().position(|sold| code.is_some_and(|code| sold.has_code(code)));
                 let is_ordered = |sold: &SaleLine| codes.iter().any(|code| sold.has_code(code));
                 let name = line.name.as_deref().or(line.sku.as_deref());
-                let by_name = || unnamed.iter().position(|sold| Some(sold.title()) == name && !is_ordered(sold));
+                let is_same = |title: &str| name.is_some_and(|name| has_name(title, name) && has_name(name, title));
+                let by_name = || unnamed.iter().position(|sold| is_same(sold.title()) && !is_ordered(sold));
                 by_code.or_else(by_name).map(|place| unnamed.remove(place))
             })
         };
@@ -179,7 +180,7 @@ impl Session<'_> {
     /// Whether a line now sells something else. Another code alone is a renamed product.
     pub(super) fn is_other_product(&self, line: &OrderLine, sold: &SaleLine) -> bool {
         let has_other_code = self.options.sales.skus.code_of(line).is_some_and(|code| !sold.has_code(code));
-        let has_other_name = line.name.as_ref().or(line.sku.as_ref()).is_some_and(|name| !sold.text.contains(name));
+        let has_other_name = line.name.as_ref().or(line.sku.as_ref()).is_some_and(|name| !has_name(&sold.text, name));
         line.kind == LineKind::Product && has_other_code && has_other_name
     }
 
