@@ -238,6 +238,23 @@ on_postgres! {
         firm.expect("11.90 matched | 41.65, 11.90", &[]);
     }
 
+    async fn a_confirmed_sale_that_is_refunded_in_full_leaves_nothing_to_post(world: World) {
+        let firm = Firm::open(&world);
+        firm.connect(&[]);
+        let order_id = firm.sell("1", ON_ORDER).await;
+        firm.refund(&order_id, "1", "11.90", 1).await;
+        firm.settle().await;
+        firm.refund(&order_id, "2", "29.75", 0).await;
+        firm.settle().await;
+        firm.expect(" | 41.65", &["goods_stopped"]);
+        assert_eq!(firm.tenant.close_books(), "");
+
+        firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
+        firm.settle().await;
+        firm.expect("-11.90 draft | 41.65", &[]);
+        assert_eq!(firm.tenant.close_books(), "-11.90 41.65");
+    }
+
     async fn bookings_get_their_local_day_and_an_export_its_account(world: World) {
         let firm = Firm::open(&world);
         let tenant = &firm.tenant;

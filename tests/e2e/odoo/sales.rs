@@ -66,10 +66,11 @@ on_both_databases! {
             order["totals"] = json!({"gross": total});
             let order_id = tenant.order(name, order).await;
             tenant.deliver().await;
+            let [mut sales, ..] = tenant.books();
+            assert_eq!(sales.pop(), Some(format!("web/{name} sale {total}")));
             tenant.refund(&order_id, total).await;
             tenant.deliver().await;
-            let [mut sales, _, _, mut credit_notes] = tenant.books();
-            assert_eq!(sales.pop(), Some(format!("web/{name} sale {total}")));
+            let [.., mut credit_notes] = tenant.books();
             assert_eq!(credit_notes.pop(), Some(format!("web/{name} {total}")));
         }
     }

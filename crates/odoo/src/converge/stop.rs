@@ -20,9 +20,9 @@ impl Session<'_> {
         stopped?;
         // A quotation cannot be invoiced, and its goods count as sold in our stock figures. With a
         // draft target, however, we would not confirm it again.
-        let is_temporary = !matches!(stop, Stop::Cancelled | Stop::Refunded);
+        let can_resume = stop != Stop::Cancelled;
         let has_begun = sale.has_parcels() || sale.books.invoices().next().is_some();
-        if is_temporary && sale.is_stopped() && !has_begun && self.options.sales.target == Target::Confirmed {
+        if can_resume && sale.is_stopped() && !has_begun && self.options.sales.target == Target::Confirmed {
             // Odoo's buttons lead through a cancellation, which cancels draft credit notes, and
             // which a retry could not tell from one by staff.
             let quotation = json!({"state": "draft", "locked": false});
