@@ -14,10 +14,10 @@ use std::{fs, iter};
 
 use crate::environment::Environment;
 use crate::http::{self, request};
-use crate::nginx::Nginx;
 use crate::progress::pause;
 use crate::shop::intent::Intent;
 use crate::shop::{End, Shop};
+use support::nginx::Nginx;
 use support::process::release_build;
 
 /// The limit of the process's peak memory, in MB.

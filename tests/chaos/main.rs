@@ -22,7 +22,6 @@ mod erp;
 mod greedy;
 mod guard;
 mod network;
-mod nginx;
 mod progress;
 mod report;
 mod run;

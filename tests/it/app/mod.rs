@@ -3,6 +3,7 @@
 mod hosting;
 mod logs;
 mod monitoring;
+mod reverse_proxy;
 mod settings;
 mod start;
 mod traces;

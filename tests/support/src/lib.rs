@@ -11,6 +11,7 @@ pub mod http;
 pub mod http1;
 pub mod lossy_proxy;
 pub mod matrix;
+pub mod nginx;
 pub mod odoo;
 pub mod orders;
 pub mod ports;

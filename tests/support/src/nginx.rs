@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::progress::poll_until;
-use support::ports::free_port;
+use super::ports::free_port;
+use super::wait::until;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// The proxy. It is killed when dropped.
 pub struct Nginx {
     address: SocketAddr,
+    redirect_address: SocketAddr,
     process: Child,
     home: TempDir,
 }
@@ -25,9 +26,10 @@ impl Nginx {
     pub fn start(services: &[SocketAddr]) -> Self {
         let home = tempfile::Builder::new().prefix("orders-nginx-").tempdir().expect("a directory for nginx");
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        let redirect_address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let place = home.path().display().to_string();
         let file = home.path().join("nginx.conf");
-        fs::write(&file, configuration(&place, address, services)).expect("the directory is ours");
+        fs::write(&file, configuration(&place, address, redirect_address, services)).expect("the directory is ours");
         let log = File::create(home.path().join("output")).expect("the directory is ours");
         let process = Command::new("nginx")
             .args(["-p", &place, "-c"])
@@ -37,14 +39,28 @@ impl Nginx {
             .stderr(log)
             .spawn()
             .expect("nginx is installed: `sh tests/tools/need-bench.sh`");
-        let nginx = Self { address, process, home };
-        assert!(poll_until(LIMIT, || TcpStream::connect(address).is_ok()), "nginx listens: {}", nginx.log());
+        let mut nginx = Self { address, redirect_address, process, home };
+        until(LIMIT, "nginx listens", || {
+            let exit = nginx.process.try_wait().expect("nginx is our child");
+            assert!(exit.is_none(), "nginx has ended: {}", nginx.log());
+            TcpStream::connect(address).is_ok()
+        });
         nginx
     }
 
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The sample's port 80, which redirects to HTTPS.
+    pub fn redirect_address(&self) -> SocketAddr {
+        self.redirect_address
+    }
+
+    /// Its access log, in the sample's format.
+    pub fn access_log(&self) -> String {
+        fs::read_to_string(self.home.path().join("access.log")).expect("nginx has created it")
     }
 
     /// Its error log.
@@ -62,11 +78,11 @@ impl Drop for Nginx {
 }
 
 /// The file that operators copy.
-const SAMPLE: &str = include_str!("../../deploy/nginx.conf");
+const SAMPLE: &str = include_str!("../../../deploy/nginx.conf");
 
 /// The sample with other addresses, without TLS, and as a single process. Its timeout is shorter
 /// than the shop's, so nginx retries first.
-fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> String {
+fn configuration(home: &str, address: SocketAddr, redirect_address: SocketAddr, services: &[SocketAddr]) -> String {
     let mut servers = String::new();
     for service in services {
         write!(servers, "server {service} max_fails=0; ").expect("a text takes all that is written");
@@ -74,13 +90,13 @@ fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> St
     let mut sample = SAMPLE.to_owned();
     for (from, to) in [
         ("server 127.0.0.1:8080 max_fails=0;", servers.as_str()),
-        ("listen 80;", &format!("listen unix:{home}/plain;")),
+        ("listen 80;", &format!("listen {redirect_address};")),
         ("listen [::]:80;", ""),
         ("listen 443 ssl;", &format!("listen {address};")),
         ("listen [::]:443 ssl;", ""),
         ("ssl_certificate /etc/ssl/orders.example.pem;", ""),
         ("ssl_certificate_key /etc/ssl/orders.example.key;", ""),
-        ("access_log syslog:server=unix:/dev/log,nohostname order_service;", ""),
+        ("access_log syslog:server=unix:/dev/log,nohostname", &format!("access_log {home}/access.log")),
         ("error_log syslog:server=unix:/dev/log,nohostname;", ""),
         ("proxy_connect_timeout 2s;", "proxy_connect_timeout 1s;"),
         ("proxy_read_timeout 75s;", "proxy_read_timeout 600ms; proxy_next_upstream_tries 3;"),
