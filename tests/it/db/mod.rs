@@ -1,6 +1,7 @@
 //! The database layer: failover, poolers, Citus, backups, upgrades and the schema.
 
 mod backup;
+mod backup_script;
 mod citus;
 mod failover;
 mod pooler;

@@ -22,15 +22,15 @@ use support::wait::{eventually, until};
 use support::world::{World, on_postgres};
 
 /// A `PgBouncer` process, killed on drop.
-struct Pooler {
-    url: String,
+pub(super) struct Pooler {
+    pub(super) url: String,
     process: Child,
     _home: TempDir,
 }
 
 impl Pooler {
     /// Starts one in front of the server of this URL, with fewer server connections than clients.
-    fn start(database_url: &str) -> Self {
+    pub(super) fn start(database_url: &str) -> Self {
         let home = tempfile::tempdir().expect("a directory");
         let (file, port) = (home.path().join("pgbouncer.ini"), free_port());
         let mut url = Url::parse(database_url).expect("a URL of the harness");
