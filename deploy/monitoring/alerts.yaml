@@ -135,7 +135,10 @@ groups:
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersPoolExhausted
-        expr: max by (instance) (orders_pool_connections{state="in_use"} / ignoring (state) orders_pool_connections{state="max"}) >= 1
+        # A separate relay has one connection, which it keeps busy while it works.
+        expr: >-
+          max by (instance) (orders_pool_connections{state="in_use"} / ignoring (state) orders_pool_connections{state="max"}) >= 1
+          and on (instance) orders_process_roles{role="api"}
         for: 5m
         labels:
           severity: warning
@@ -170,6 +173,33 @@ groups:
             Clients are not affected, but the database grows. Check that ORDERS_CLEANER_INTERVAL is
             not `off` in every process, and look for warnings from `order_service::retention`. If
             the clock is correct, run `order-service retention run --force`.
+          runbook: docs/runbook.md#alerts
+
+      - alert: OrdersProcessMissing
+        # Not by `up`, because a pod that is gone is no scrape target.
+        expr: absent(orders_process_roles{role="api"}) or absent(orders_process_roles{role="relay"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No process has the role '{{ $labels.role }}'"
+          description: >-
+            Without `api` no order is accepted, and without `relay` none is delivered. Start
+            `order-service serve` or `order-service relay`. If it runs, check that Prometheus
+            scrapes its ORDERS_METRICS_BIND.
+          runbook: docs/runbook.md#alerts
+
+      - alert: OrdersProcessDown
+        # Recognises the service's targets by their past metrics, so the job may have any name.
+        expr: up == 0 and ignoring (role) max_over_time(orders_process_roles[7d])
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          description: >-
+            Other processes do its work, unless OrdersProcessMissing fires too. Read its log and
+            start it, or remove it from the scrape targets.
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersBlind

@@ -22,7 +22,7 @@ use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::id::TenantId;
 use crate::store::api_key::{self, KeyError, SCOPES, last_use};
 use crate::store::connection::{Connection, Destination, NO_ERP};
-use crate::telemetry::metrics::{Metrics, PoolConnections};
+use crate::telemetry::metrics::{Metrics, PoolConnections, Role};
 use crate::workers::collector;
 use crate::workers::relay::{self, Relay, ToShop};
 use crate::workers::retention::Cleaner;
@@ -85,7 +85,9 @@ impl App {
         let state = web::Data::new(AppState::open(config)?);
         prepare_schema(&state.config, db::migrate)?;
         let metrics = web::Data::new(metrics_of(&state.pools));
+        metrics.add_role(Role::Api);
         let relay = state.config.relay.then(|| {
+            metrics.add_role(Role::Relay);
             let pool = state.pools.background.clone();
             Arc::new(Relay::new(&state.config, pool, metrics.clone().into_inner()))
         });

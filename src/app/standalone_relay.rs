@@ -16,6 +16,7 @@ use crate::api::Readiness;
 use crate::config::Config;
 use crate::db::Pools;
 use crate::store::shop::Missed;
+use crate::telemetry::metrics::Role;
 use crate::workers::relay::Relay;
 
 /// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
@@ -37,6 +38,7 @@ impl StandaloneRelay {
     pub fn build(config: Config) -> Result<StandaloneRelay, StartError> {
         let pools = Pools::single(&config.database, config.pool_timeout)?;
         let metrics = web::Data::new(metrics_of(&pools));
+        metrics.add_role(Role::Relay);
         let relay = Arc::new(Relay::new(&config, pools.background.clone(), metrics.clone().into_inner()));
         let readiness = Arc::new(Readiness::new(&config, &pools));
         let (metrics_server, metrics_address) =

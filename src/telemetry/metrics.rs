@@ -45,6 +45,16 @@ crate::token_enum! {
     }
 }
 
+crate::token_enum! {
+    /// What a process does. An installation needs each role at least once.
+    pub enum Role {
+        /// Serves the API and the desk.
+        Api = "api",
+        /// Delivers messages and processes the inbox.
+        Relay = "relay",
+    }
+}
+
 /// A snapshot of the connection pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolConnections {
@@ -66,6 +76,7 @@ pub struct Metrics {
     cleaned: IntCounterVec,
     sweeps: IntCounterVec,
     pool: IntGaugeVec,
+    roles: IntGaugeVec,
     attempts: IntCounterVec,
     reclaimed: IntCounter,
     lost_leases: IntCounter,
@@ -107,6 +118,8 @@ impl Metrics {
             "Database connections of this process: idle, in_use, and max, the pool size.",
         );
         let pool = IntGaugeVec::new(opts, &["state"]).expect(VALID);
+        let opts = Opts::new("orders_process_roles", "1 for each role of this process: api or relay.");
+        let roles = IntGaugeVec::new(opts, &["role"]).expect(VALID);
         let attempts =
             counter("orders_erp_attempts_total", "Attempts by message kind and outcome.", &["kind", "outcome"]);
         let reclaimed = IntCounter::new("orders_erp_reclaimed_total", "Messages reclaimed after their lease expired.");
@@ -117,7 +130,7 @@ impl Metrics {
         let reclaimed = reclaimed.expect(VALID);
         let lost_leases = lost.expect(VALID);
         let replay_ages = replay_ages();
-        let collectors: [Box<dyn Collector>; 11] = [
+        let collectors: [Box<dyn Collector>; 12] = [
             Box::new(build_info()),
             Box::new(commands.clone()),
             Box::new(requests.clone()),
@@ -126,6 +139,7 @@ impl Metrics {
             Box::new(cleaned.clone()),
             Box::new(sweeps.clone()),
             Box::new(pool.clone()),
+            Box::new(roles.clone()),
             Box::new(attempts.clone()),
             Box::new(reclaimed.clone()),
             Box::new(lost_leases.clone()),
@@ -143,6 +157,7 @@ impl Metrics {
             cleaned,
             sweeps,
             pool,
+            roles,
             attempts,
             reclaimed,
             lost_leases,
@@ -150,6 +165,11 @@ impl Metrics {
             gauges: Mutex::default(),
             pool_now: Box::new(pool_now),
         }
+    }
+
+    /// Reports that this process has a role.
+    pub fn add_role(&self, role: Role) {
+        self.roles.with_label_values(&[role.as_str()]).set(1);
     }
 
     /// Counts a delivery attempt.

@@ -1,5 +1,5 @@
-# Unit tests of deploy/monitoring/alerts.yaml: a healthy service, only warnings, and everything failing
-# from time 0. Run by tests/tools/check-alerts.sh.
+# Unit tests of deploy/monitoring/alerts.yaml: a healthy service, only warnings, lost processes, and
+# everything failing from time 0. Run by tests/tools/check-alerts.sh.
 rule_files: [../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 
@@ -7,6 +7,11 @@ tests:
   - name: all is well
     interval: 1m
     input_series:
+      - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x1500" }
+      - { series: 'orders_process_roles{instance="r",role="relay"}', values: "1x1500" }
+      - { series: 'orders_pool_connections{instance="r",state="in_use"}', values: "1x1500" }
+      - { series: 'orders_pool_connections{instance="r",state="max"}', values: "1x1500" }
+      - { series: 'up{instance="another-program"}', values: "0x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="b"}', values: "0x1500" }
       - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "0x1500" }
@@ -28,6 +33,8 @@ tests:
   - name: refunds and differences are only warnings
     interval: 1m
     input_series:
+      - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x1500" }
+      - { series: 'orders_process_roles{instance="a",role="relay"}', values: "1x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
       - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "3x1500" }
       - { series: 'orders_stuck_differences{instance="a",tenant="acme"}', values: "1x1500" }
@@ -39,9 +46,32 @@ tests:
           - { labels: '{alertname="OrdersBooksDiffer"}', value: 1 }
           - { labels: '{alertname="OrdersRefundsWait"}', value: 1 }
 
+  - name: one relay crashes, and later the other is no longer a target
+    interval: 1m
+    input_series:
+      - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x60" }
+      - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x60" }
+      - { series: 'orders_process_roles{instance="r",role="relay"}', values: "1x9 stale" }
+      - { series: 'up{instance="r"}', values: "1x9 0x50" }
+      - { series: 'orders_process_roles{instance="s",role="relay"}', values: "1x29 stale" }
+      - { series: 'up{instance="s"}', values: "1x29 stale" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 12m, exp_samples: [] }
+      - expr: count by (alertname, instance, role) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="OrdersProcessDown",instance="r"}', value: 1 }
+      - expr: count by (alertname, instance, role) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="OrdersProcessDown",instance="r"}', value: 1 }
+          - { labels: '{alertname="OrdersProcessMissing",role="relay"}', value: 1 }
+
   - name: everything fails
     interval: 1m
     input_series:
+      - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x1500" }
+      - { series: 'orders_process_roles{instance="a",role="relay"}', values: "1x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0x1500" }
       - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="acme",destination="erp",why="misconfigured"}', values: "0x1500" }
       - { series: 'orders_messages_waiting{instance="a",tenant="acme",destination="erp"}', values: "1x1500" }

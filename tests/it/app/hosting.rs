@@ -142,6 +142,26 @@ async fn a_relay_has_probes_and_process_metrics() {
     let metrics = kubelet.get("/metrics").await.expect(200).text();
     assert!(metrics.contains(concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"} 1")), "{metrics}");
     assert_eq!(metrics.contains("process_resident_memory_bytes"), cfg!(target_os = "linux"), "{metrics}");
+    assert_eq!(roles(&metrics), ["relay"]);
+}
+
+fn roles(metrics: &str) -> Vec<&str> {
+    metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix("orders_process_roles{role=\"")?.strip_suffix("\"} 1"))
+        .collect()
+}
+
+#[actix_web::test]
+async fn a_serving_process_reports_whether_it_delivers() {
+    for (relay, expected) in [("on", vec!["api", "relay"]), ("off", vec!["api"])] {
+        let database = Database::migrated(Dialect::Sqlite);
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        let bind = address.to_string();
+        let _service = Process::serve(database.url(), &[("ORDERS_METRICS_BIND", &bind), ("ORDERS_RELAY", relay)]);
+        let metrics = Caller::new(address, None).get("/metrics").await.expect(200).text();
+        assert_eq!(roles(&metrics), expected);
+    }
 }
 
 #[actix_web::test]
