@@ -184,7 +184,7 @@ impl Mapping<'_> {
     }
 
     fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
-        let Some(code) = self.options.sales.skus.code_of(line) else {
+        let Some(code) = self.options.sales.skus.code_to_enter(line)? else {
             let kind = line.kind.as_str();
             let option = format!("map such lines at the desk, or set --{}-sku", kind.replace('_', "-"));
             let advice = if kind == "product" { "give it a SKU" } else { &option };

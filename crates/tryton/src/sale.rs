@@ -155,7 +155,7 @@ impl LineMapping<'_, '_> {
     }
 
     fn product(&self) -> Result<Option<&Product>, Failure> {
-        let Some(code) = self.mapping.options.sales.skus.code_of(self.line) else { return Ok(None) };
+        let Some(code) = self.mapping.options.sales.skus.code_to_enter(self.line)? else { return Ok(None) };
         let detail = match self.mapping.catalogue.products.get(code).map(Vec::as_slice) {
             Some([product]) => return Ok(Some(product)),
             None | Some([]) => format!("unknown SKU {code}: the ERP has no product with this code"),

@@ -39,10 +39,12 @@ impl Mappings {
         self.0.get(&source.to_string()).map(String::as_str)
     }
 
-    /// The ERP's product code of goods: their mapping, or else their SKU.
+    /// The ERP's product code of goods: their mapping, or else their SKU. A variant has no code while
+    /// only its SKU is mapped: the SKU is known to be wrong, and its target may be another size.
     #[must_use]
     pub fn code_of<'a>(&'a self, sku: Option<&'a str>, variant_id: Option<&str>) -> Option<&'a str> {
-        self.get(&Source::of_goods(sku, variant_id)?).or(sku)
+        let unmapped_sku = || sku.filter(|sku| self.get(&Source::Sku((*sku).to_owned())).is_none());
+        self.get(&Source::of_goods(sku, variant_id)?).or_else(unmapped_sku)
     }
 
     /// [`Mappings::code_of`] a product line.

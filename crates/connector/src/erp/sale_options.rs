@@ -193,6 +193,20 @@ impl Skus {
         self.all().find(|(known, _)| *known == line.kind.as_str()).map(|(_, sku)| sku)
     }
 
+    /// [`Skus::code_of`] a line that is being entered in the ERP.
+    ///
+    /// # Errors
+    /// [`Failure::Unmapped`] for a variant of which only the SKU is mapped.
+    pub fn code_to_enter<'a>(&'a self, line: &'a OrderLine) -> Result<Option<&'a str>, Failure> {
+        match (self.code_of(line), &line.sku) {
+            (None, Some(sku)) if line.kind == LineKind::Product => {
+                let detail = format!("the mapping of the SKU {sku} does not cover its variants; map this one");
+                Err(Failure::no_product(line, detail))
+            }
+            (code, _) => Ok(code),
+        }
+    }
+
     fn set(&mut self, kind: LineKind, code: &str) {
         let field = match kind {
             LineKind::Product => return,
