@@ -3,6 +3,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use connector::erp::text::attributes;
 
 use super::command::{self, is_settled, key_for};
 use super::display::counted;
@@ -40,6 +41,8 @@ struct Form {
     source: Source,
     /// The name of a line with this SKU or kind, or empty.
     sold_as: String,
+    /// What the customer chose on that line, such as the size.
+    options: String,
     current: Option<String>,
     waiting: Vec<DeadLetterView>,
     search: String,
@@ -50,10 +53,6 @@ struct Form {
 impl Form {
     fn is_tax(&self) -> bool {
         matches!(self.source, Source::Tax(_))
-    }
-
-    fn is_variant(&self) -> bool {
-        matches!(self.source, Source::Variant(_))
     }
 
     fn has_more(candidates: &[Candidate]) -> bool {
@@ -90,10 +89,12 @@ pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
         let waiting = waiting_for(db, tenant_id, &wanted, &gateways)?;
         let order = waiting.first().map(|issue| queries::order(db, tenant_id, &issue.order.order_id)).transpose()?;
         let mut lines = order.flatten().into_iter().flat_map(|(_, order)| order.items);
-        let sold_as = lines.find(|line| Source::of_line(line).as_ref() == Some(&wanted)).and_then(|line| line.name);
-        Ok((waiting, sold_as.unwrap_or_default(), stored(db, tenant_id)?.get(&wanted).map(str::to_owned)))
+        let line = lines.find(|line| Source::of_line(line).as_ref() == Some(&wanted));
+        Ok((waiting, line, stored(db, tenant_id)?.get(&wanted).map(str::to_owned)))
     });
-    let (layout, (waiting, sold_as, current)) = read.await?;
+    let (layout, (waiting, line, current)) = read.await?;
+    let options = line.as_ref().and_then(attributes).unwrap_or_default().replace('\n', ", ");
+    let sold_as = line.and_then(|line| line.name).unwrap_or_default();
 
     let typed = context.values("search").next();
     // A shop appends the variant to the product's name, as in "Mug - blue".
@@ -103,7 +104,7 @@ pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
         search.clear();
         candidates = find_candidates(&context, &source, &search).await?;
     }
-    Ok(html(&Form { layout, source, sold_as, current, waiting, search, candidates }))
+    Ok(html(&Form { layout, source, sold_as, options, current, waiting, search, candidates }))
 }
 
 async fn find_candidates(

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connector::Failure;
-use connector::shop::{ShopError, variant_id};
-use connector::stock::{Figure, Figures, Ordered, Product, Progress};
+use connector::shop::ShopError;
+use connector::stock::{Figure, Figures, Ordered, Progress};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -32,6 +32,7 @@ use crate::store::stock::figures;
 use crate::workers;
 use crate::workers::inbox::{Inbox, ShopApis};
 
+mod codes;
 pub mod plan;
 mod unexported;
 mod unverified;
@@ -238,9 +239,7 @@ impl StockSyncer {
             db.snapshot(|db| Ok((unexported::read(db, &of, connector)?, read_mappings(db, &of.tenant_id)?)))
         };
         let (unexported, mappings) = self.pools.reads.run(read).await?;
-        for product in &mut facts.products {
-            map_sku(product, &shop.channel, &mappings);
-        }
+        codes::assign(&mut facts.products, &shop.channel, &mappings);
         facts.is_caught_up &= unexported.is_complete;
         facts.in_doubt = by_code(&unexported.in_doubt, &mappings);
         facts.available = self.read_available(&shop.tenant_id, progress, store).await?;
@@ -308,14 +307,6 @@ pub fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool,
         of_shop::set(db, &shop, IssueCode::StockRejected, None)?;
     }
     Ok(was_enabled)
-}
-
-/// Gives a product the code that its order lines get in the ERP.
-fn map_sku(product: &mut Product, channel: &str, mappings: &Mappings) {
-    let variant_id = product.id.parent.map(|_| variant_id(channel, &product.id.id.to_string()));
-    if !product.has_variations {
-        product.sku = mappings.code_of(product.sku.as_deref(), variant_id.as_deref()).map(str::to_owned);
-    }
 }
 
 /// Sums quantities by the ERP's product code.

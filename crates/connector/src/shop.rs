@@ -12,6 +12,7 @@ use model::order::Order;
 use model::time::Timestamp;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use crate::http::{Client, Request};
 use crate::stock::{Adjusted, Ordered, Product, Progress};
@@ -87,9 +88,27 @@ pub trait ShopConnector: Send + Sync {
 }
 
 /// The `variantId` of a shop's variation. Frozen: mappings are stored under it.
+///
+/// `choices` are the names and values of its attributes, which tell apart the sizes of a variation
+/// for any size. The id has only their digest, because it is short and outlives an erasure.
 #[must_use]
-pub fn variant_id(channel: &str, id_in_shop: &str) -> String {
-    format!("{channel}#{id_in_shop}")
+pub fn variant_id(channel: &str, id_in_shop: &str, choices: &[(String, String)]) -> String {
+    if choices.is_empty() {
+        return format!("{channel}#{id_in_shop}");
+    }
+    let mut choices: Vec<String> = choices.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    choices.sort();
+    let digest = Sha256::digest(choices.join("\n"));
+    format!("{channel}#{id_in_shop}~{}", hex::encode(&digest[..6]))
+}
+
+/// A [`variant_id`] without its choices.
+#[must_use]
+pub fn variation_of(variant_id: &str) -> &str {
+    match variant_id.rsplit_once('~') {
+        Some((variation, digest)) if !digest.contains('#') => variation,
+        _ => variant_id,
+    }
 }
 
 /// An HTTP request from a shop.

@@ -49,6 +49,14 @@ impl Source {
         }
     }
 
+    /// The SKU and the id of a variant, as [`Source::of_goods`] has joined them.
+    #[must_use]
+    pub fn as_variant(&self) -> Option<(Option<&str>, &str)> {
+        let Source::Variant(name) = self else { return None };
+        let parts = name.strip_suffix(')').and_then(|name| name.rsplit_once(" ("));
+        Some(parts.map_or((None, name.as_str()), |(sku, id)| (Some(sku), id)))
+    }
+
     /// Parses the stored form.
     #[must_use]
     pub fn from_text(text: &str) -> Option<Source> {

@@ -49,6 +49,8 @@ pub struct Product {
     pub language: Option<String>,
     /// Whether it is sold only as one of its variations.
     pub has_variations: bool,
+    /// Whether it is a variation that leaves an attribute to the customer, such as any size.
+    pub has_open_choice: bool,
 }
 
 /// A quantity of goods in an order.
@@ -73,6 +75,8 @@ pub enum ShopStock {
     Unmanaged,
     /// Variations with other SKUs draw on its quantity, so no figure of the ERP describes it.
     Shared,
+    /// It has a quantity, but the desk's mappings do not lead to one product of the ERP.
+    Unmapped,
 }
 
 /// The result of changing one product: its new quantity, or the shop's reason for a rejection.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use connector::shop::variant_id;
 use model::json::Json;
 use model::order::LineKind;
 use rust_decimal::Decimal;
@@ -17,13 +18,25 @@ pub(super) struct Line {
     pub(super) parent: Option<String>,
     pub(super) kind: LineKind,
     pub(super) sku: Option<String>,
-    /// The shop's id of the variation.
-    pub(super) variation: Option<String>,
+    pub(super) variation: Option<Variation>,
     pub(super) name: Option<String>,
     pub(super) quantity: Decimal,
     pub(super) total: Decimal,
     pub(super) taxes: Vec<Tax>,
     pub(super) attributes: Vec<Value>,
+}
+
+/// A variation as it was bought.
+pub(super) struct Variation {
+    id: String,
+    /// The keys and values of its attributes.
+    choices: Vec<(String, String)>,
+}
+
+impl Variation {
+    pub(super) fn variant_id(&self, channel: &str) -> String {
+        variant_id(channel, &self.id, &self.choices)
+    }
 }
 
 pub(super) struct Tax {
@@ -147,10 +160,26 @@ fn parent(of: &Json) -> Option<String> {
 }
 
 pub(super) fn sku(line: &Json, settings: &Settings) -> Option<String> {
-    settings.mapped_sku(text(line, "sku").map(String::from), variation(line), id_in(line, "product_id"))
+    settings.mapped_sku(text(line, "sku").map(String::from), variation_id(line), id_in(line, "product_id"))
 }
 
-pub(super) fn variation(line: &Json) -> Option<String> {
+pub(super) fn variation(line: &Json) -> Option<Variation> {
+    let choice = |entry: &Json| {
+        let key = entry.text("key").filter(|key| is_attribute(key))?;
+        Some((key.to_owned(), text(entry, "value")?.into_owned()))
+    };
+    let id = variation_id(line)?;
+    Some(Variation { id, choices: list(line, "meta_data").into_iter().filter_map(choice).collect() })
+}
+
+/// Whether a key of a line's metadata may be an attribute of its variation. The shop stores those
+/// under their slug: `pa_size` or `sleeve-length`. Add-ons use a label or an identifier, such as
+/// `Engraving` or `gift_text`. An add-on that looks like a slug only causes a question at the desk.
+fn is_attribute(key: &str) -> bool {
+    key.starts_with("pa_") || !key.contains(|letter: char| letter.is_uppercase() || [' ', '_'].contains(&letter))
+}
+
+fn variation_id(line: &Json) -> Option<String> {
     id_in(line, "variation_id").filter(|id| id != "0")
 }
 
@@ -197,6 +226,21 @@ pub(super) fn rate_of(total: Decimal, tax: Decimal, slack: Decimal) -> Option<De
 mod tests {
     use super::*;
     use model::money::exact;
+
+    #[test]
+    fn attributes_tell_variants_apart_and_add_ons_do_not() {
+        let id_with = |key: &str, value: &str| {
+            let line = json!({"variation_id": 22, "meta_data": [{"key": key, "value": value}]}).to_string();
+            let line = model::json::parse(line.as_bytes()).expect("it is JSON");
+            variation(&line).expect("it is a variation").variant_id("web")
+        };
+        for key in ["size", "pa_shoe_size", "sleeve-length", "%d1%86"] {
+            assert_ne!(id_with(key, "S"), id_with(key, "L"), "{key}");
+        }
+        for key in ["Engraving", "your text", "gift_text", "_reduced_stock"] {
+            assert_eq!(id_with(key, "Ann"), "web#22", "{key}");
+        }
+    }
 
     #[test]
     fn a_rate_follows_from_rounded_amounts() {

@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 
-use connector::shop::variant_id;
 use model::body::{Body, Kind, is_country};
 use model::json::Json;
 use model::order::Order;
@@ -99,7 +98,7 @@ fn item(line: &Line, channel: &str) -> Value {
         "parentLineId": line.parent,
         "kind": line.kind.as_str(),
         "sku": line.sku,
-        "variantId": line.variation.as_ref().map(|id| variant_id(channel, id)),
+        "variantId": line.variation.as_ref().map(|variation| variation.variant_id(channel)),
         "name": line.name,
         "qty": line.quantity.to_string(),
         "total": line.total.to_string(),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use connector::outcome::shortened;
-use connector::shop::variant_id;
 use connector::stock::{Adjusted, Ordered, Product, ProductId, ShopStock};
 use model::json::Json;
 use rust_decimal::Decimal;
@@ -28,7 +27,7 @@ pub(super) fn collection(parent: Option<i64>) -> String {
 ///
 /// Translation plugins add the field `lang`.
 pub(super) fn listing(collection: &str, selection: &str) -> String {
-    let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,lang";
+    let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,attributes,lang";
     let nonce = api::nonce();
     format!("{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}")
 }
@@ -39,6 +38,8 @@ pub(super) struct Listed {
     pub(super) product: Product,
     /// Whether it is a variation that draws on its parent's quantity.
     uses_parent: bool,
+    /// How many attributes select a product's variations, or how many of them a variation fixes.
+    attributes: usize,
 }
 
 /// Parses a listing. `None` if it or any of its entries is unreadable.
@@ -59,6 +60,7 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
     let variation_id = parent.map(|_| id.to_string());
     let product_id = parent.unwrap_or(id).to_string();
     let sku = settings.mapped_sku(text(entry, "sku").map(String::from), variation_id, Some(product_id));
+    let selects = |attribute: &&Json| attribute.get("variation").and_then(Json::as_bool) != Some(false);
     Some(Listed {
         product: Product {
             id: ProductId { parent, id },
@@ -66,8 +68,10 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
             stock,
             language: text(entry, "lang").map(String::from),
             has_variations: kind.starts_with("variable"),
+            has_open_choice: false,
         },
         uses_parent: entry.text("manage_stock") == Some("parent"),
+        attributes: list(entry, "attributes").into_iter().filter(selects).count(),
     })
 }
 
@@ -87,11 +91,16 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
         }
     }
     let is_container = |listed: &Listed| listed.product.has_variations && listed.product.stock == ShopStock::Unmanaged;
-    let with_language = |Listed { product, .. }: &Listed| {
-        let of_parent = || catalogue.get(&product.id.parent?)?.product.language.clone();
-        Product { language: product.language.clone().or_else(of_parent), ..product.clone() }
+    let with_parent = |Listed { product, attributes, .. }: &Listed| {
+        let parent = product.id.parent.and_then(|id| catalogue.get(&id));
+        Product {
+            language: product.language.clone().or_else(|| parent?.product.language.clone()),
+            // The shop omits an attribute that is set to "Any".
+            has_open_choice: parent.is_some_and(|parent| parent.attributes > *attributes),
+            ..product.clone()
+        }
     };
-    catalogue.values().filter(|listed| !listed.uses_parent && !is_container(listed)).map(with_language).collect()
+    catalogue.values().filter(|listed| !listed.uses_parent && !is_container(listed)).map(with_parent).collect()
 }
 
 /// The body of a batch. The shop adds each delta to the quantity that it has at that moment, so a
@@ -121,7 +130,7 @@ pub(super) fn ordered(order: &Json, channel: &str, settings: &Settings) -> Vec<O
         Some(Ordered {
             line_id: id(line),
             sku: lines::sku(line, settings),
-            variant_id: lines::variation(line).map(|id| variant_id(channel, &id)),
+            variant_id: lines::variation(line).map(|variation| variation.variant_id(channel)),
             qty: number(line, "quantity")?.abs(),
         })
     };

@@ -52,6 +52,8 @@ pub enum Unknown {
     TranslationsDiffer,
     /// Its variations have other SKUs, but share its quantity.
     Shared,
+    /// Only its SKU is mapped, or its sizes are mapped one by one and share its quantity.
+    Unmapped,
 }
 
 impl Unknown {
@@ -66,6 +68,7 @@ impl Unknown {
             Unknown::AmbiguousInShop => "several products in the shop",
             Unknown::TranslationsDiffer => "its translations have different quantities",
             Unknown::Shared => "variations with other SKUs share its stock",
+            Unknown::Unmapped => "not mapped to one product",
         }
     }
 }
@@ -127,7 +130,11 @@ fn quantities(
     available: &Figures,
     managed: &HashMap<&str, Vec<&Product>>,
 ) -> Result<(Decimal, Decimal), Unknown> {
-    let ShopStock::Quantity(in_shop) = product.stock else { return Err(Unknown::Shared) };
+    let in_shop = match product.stock {
+        ShopStock::Quantity(quantity) => quantity,
+        ShopStock::Unmapped => return Err(Unknown::Unmapped),
+        ShopStock::Shared | ShopStock::Unmanaged => return Err(Unknown::Shared),
+    };
     let sku = product.sku.as_deref().ok_or(Unknown::NoSku)?;
     match available.get(sku).ok_or(Unknown::OnlyInShop)? {
         Figure::Untracked => Err(Unknown::Untracked),

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 
 use connector::Failure;
 use connector::erp::MessageType;
+use connector::erp::text::attributes;
 use model::ledger::{Goods, RefundEntry};
 use model::order::{LineKind, Order, OrderLine};
 use model::refund::RefundedLine;
@@ -156,6 +157,13 @@ impl MasterData {
     }
 }
 
+/// Whether a variant has an option that the text of its sale line lacks. A variation for any size
+/// has one name for all sizes.
+fn has_other_choice(line: &OrderLine, sold_text: &str) -> bool {
+    let is_sold = |option: &str| sold_text.lines().any(|sold| sold.trim() == option.trim());
+    line.variant_id.is_some() && attributes(line).is_some_and(|options| !options.lines().all(is_sold))
+}
+
 impl Session<'_> {
     /// The sale's line for each of the order's. Those without an external id are matched by product
     /// code and occurrence, or by name if the code has changed.
@@ -181,7 +189,7 @@ impl Session<'_> {
     pub(super) fn is_other_product(&self, line: &OrderLine, sold: &SaleLine) -> bool {
         let has_other_code = self.options.sales.skus.code_of(line).is_some_and(|code| !sold.has_code(code));
         let has_other_name = line.name.as_ref().or(line.sku.as_ref()).is_some_and(|name| !has_name(&sold.text, name));
-        line.kind == LineKind::Product && has_other_code && has_other_name
+        line.kind == LineKind::Product && has_other_code && (has_other_name || has_other_choice(line, &sold.text))
     }
 
     /// `order` is the goal's, or a credit note for it.
@@ -243,5 +251,21 @@ impl Session<'_> {
             Position { is_followed: ordered.is_some() && is_meant && !is_struck, is_struck, ..position }
         };
         Ok(sale.lines.iter().map(position).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::body::Body;
+    use model::json;
+    use model::order::Order;
+
+    #[test]
+    fn another_size_under_the_same_name_is_another_choice() {
+        let order = br#"{"externalOrderId":"1","customerId":"7","currency":"EUR","items":[
+            {"sku":"TEE","variantId":"web#22","qty":1,"attributes":[{"name":"Size","value":"4"}]}]}"#;
+        let order = Order::parse(&json::parse(order).expect("it is JSON")).expect("the order is valid");
+        assert!(super::has_other_choice(&order.items[0], "Tee\nSize: 42"));
+        assert!(!super::has_other_choice(&order.items[0], "Tee\nSize: 4"));
     }
 }

@@ -1,6 +1,7 @@
 //! Differences between the shop's order and ours that are not edits.
 
-use model::order::{Address, Order};
+use connector::shop::variation_of;
+use model::order::{Address, Order, OrderLine};
 
 use super::{OurOrder, Plan};
 
@@ -29,9 +30,10 @@ impl Plan<'_> {
         let is_earlier = self.facts.shop.reading_changed_at.is_some_and(|at| ours.created_at <= at);
         let ours = &ours.ledger.order;
         for line in &mut order.items {
-            let known = line.line_id.as_ref().and_then(|id| ours.line(id));
-            if is_earlier && known.is_some_and(|known| known.variant_id.is_none() && known.name == line.name) {
-                line.variant_id = None;
+            let Some(known) = line.line_id.as_ref().and_then(|id| ours.line(id)) else { continue };
+            let was_not_read = is_earlier && known.variant_id.is_none() && known.name == line.name;
+            if was_not_read || is_same_choice(known, line) {
+                line.variant_id.clone_from(&known.variant_id);
             }
         }
         let choose = |of: fn(&Order) -> &Option<Address>, lines: &[String]| {
@@ -52,6 +54,13 @@ impl Plan<'_> {
         order.shipping_address = choose(|order| &order.shipping_address, &standard_lines.shipping);
         order
     }
+}
+
+/// Whether a line still has its variation and its options. What a plugin adds later can look like
+/// an attribute, and so change the variant id.
+fn is_same_choice(ours: &OrderLine, new: &OrderLine) -> bool {
+    ours.variant_id.as_deref().map(variation_of) == new.variant_id.as_deref().map(variation_of)
+        && ours.attributes.iter().all(|attribute| new.attributes.contains(attribute))
 }
 
 fn street(lines: &[String]) -> &str {

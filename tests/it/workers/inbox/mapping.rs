@@ -65,9 +65,27 @@ on_either_database! {
         let mut order = Capture::read("01b").json();
         order["line_items"][0]["sku"] = json!("SHIRT");
         order["line_items"][0]["variation_id"] = json!(231);
+        order["line_items"][0]["meta_data"] = json!([]);
         shop.send_order(&order).await;
         let line = &only_order(&world).await["items"][0];
         assert_eq!([&line["sku"], &line["variantId"]], ["SHIRT-XXL", "woocommerce/sk#231"]);
+    }
+
+    async fn a_variant_id_follows_the_size_but_not_what_a_plugin_adds(world: World) {
+        let shop = Woo::connect(&world);
+        let mut order = Capture::read("01b").json();
+        order["line_items"][0]["variation_id"] = json!(22);
+        let size = |value: &str| json!({"key": "size", "value": value});
+        for (day, options, digest) in [
+            (19, json!([size("S")]), "f30fead37dcc"),
+            (20, json!([size("S"), {"key": "bin", "value": "7"}]), "f30fead37dcc"),
+            (21, json!([size("L")]), "524842c67a06"),
+        ] {
+            order["date_modified_gmt"] = json!(format!("2026-12-{day}T10:00:00"));
+            order["line_items"][0]["meta_data"] = options;
+            shop.send_order(&order).await;
+            assert_eq!(only_order(&world).await["items"][0]["variantId"], format!("woocommerce/sk#22~{digest}"));
+        }
     }
 
     async fn a_marketplace_sub_order_is_not_imported_and_its_refund_is_an_issue(world: World) {

@@ -11,6 +11,7 @@ fn product(id: i64, sku: &str, stock: ShopStock) -> Product {
         stock,
         language: None,
         has_variations: false,
+        has_open_choice: false,
     }
 }
 

@@ -55,6 +55,27 @@ on_either_database! {
         assert_eq!(fixture.issues(), ["order_unreadable"]);
     }
 
+    async fn a_variation_is_synced_only_if_it_is_mapped_to_one_product(world: World) {
+        let fixture = Fixture::new(&world, 10, 10);
+        let mappings = json!({
+            "variant:FIXED (woocommerce/sk#11~0a)": "S",
+            "variant:ANY (woocommerce/sk#12~0b)": "L",
+            "sku:OLD": "NEW",
+        });
+        world.database().execute(&format!("UPDATE connections SET mappings = '{mappings}'"));
+        fixture.store.with(|store| {
+            let attributes = json!([{"name": "Size", "variation": true}, {"name": "Fabric", "variation": false}]);
+            store.add_with(10, "TEE", &json!({"type": "variable", "manage_stock": false, "attributes": attributes}));
+            let size = json!([{"name": "Size", "option": "S"}]);
+            for (id, sku, attributes) in [(11, "FIXED", &size), (12, "ANY", &json!([])), (13, "OLD", &size)] {
+                store.add_with(id, sku, &json!({"type": "variation", "parent_id": 10, "attributes": attributes}));
+            }
+        });
+        fixture.erp.with(|erp| erp.on_hand.extend(["S", "L", "ANY", "OLD", "NEW"].map(|sku| (sku.to_owned(), 7))));
+        assert_eq!((fixture.round().await, [11, 12, 13].map(|id| fixture.quantity(id))), (None, [7, 0, 0]));
+        assert_eq!(fixture.issues(), ["stock_unknown"]);
+    }
+
     async fn mappings_of_the_desk_apply_to_products_and_to_pending_lines(world: World) {
         let fixture = Fixture::new(&world, 10, 10);
         let mappings = json!({"sku:old": "NEW", "sku:SHIRT": "XL", "variant:SHIRT (woocommerce/sk#11)": "XL"});
