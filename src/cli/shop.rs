@@ -19,6 +19,8 @@ use super::{CliError, connection, hint, open_existing, printable};
 
 mod connect;
 
+use connect::base_url;
+
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Connect a shop: register it, create or repair its webhooks, and notify it of shipments.
@@ -202,6 +204,12 @@ fn prepare(config: &Config, db: &mut Db, args: &Set) -> Result<(Shop, &'static d
         check_secret(config, "--api-key-env", name)?;
     }
     let known = shop::find(db, tenant, channel)?;
+    if let Some(url) = args.url.as_deref().filter(|_| known.is_none()) {
+        let has_url = |other: &Shop| other.url.as_deref().is_some_and(|other| base_url(other) == base_url(url));
+        if let Some(other) = shop::of_tenant(db, tenant)?.into_iter().find(has_url) {
+            return Err(second_channel(&other.channel));
+        }
+    }
     let connector = connectors::shop(&args.kind).ok_or("there is no connector of this --kind")?;
     let (settings, since) = settings(db, connector, args, known.as_ref())?;
     if args.from.is_none() && known.as_ref().is_some_and(|known| known.settings != settings) {
@@ -233,6 +241,10 @@ fn prepare(config: &Config, db: &mut Db, args: &Set) -> Result<(Shop, &'static d
         }
     }
     Ok((shop, connector))
+}
+
+fn second_channel(first: &str) -> CliError {
+    format!("this shop has the channel '{first}'; a second one would import every order twice").into()
 }
 
 fn save(db: &mut Db, shop: &Shop, from: Option<NaiveDate>) -> Result<(), CliError> {

@@ -13,7 +13,7 @@ use order_service::workers::inbox::ShopApis;
 use serde_json::json;
 use url::Url;
 
-use super::{Set, ShopName, check_secret, destination, platforms, prepare, save};
+use super::{Set, ShopName, check_secret, destination, platforms, prepare, save, second_channel};
 use crate::cli::{self, CliError, printable, report};
 
 #[derive(Args)]
@@ -53,7 +53,7 @@ pub(crate) struct Connect {
     dry_run: bool,
 }
 
-fn base_url(text: &str) -> Result<String, &'static str> {
+pub(super) fn base_url(text: &str) -> Result<String, &'static str> {
     let is_base = |url: &Url| matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none();
     let url = Url::parse(text).ok().filter(is_base).ok_or("expected a URL such as https://orders.example")?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
@@ -74,10 +74,8 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     let existing = system.block_on(api.webhooks(&path)).map_err(shown)?;
     if known.is_none() {
         let others = shop::of_tenant(db, &shop.tenant_id)?;
-        if let Some(channel) = system.block_on(channel_of_same_shop(&*api, &args.url, others)).map_err(shown)? {
-            return Err(
-                format!("this shop has the channel '{channel}'; a second one would import every order twice").into()
-            );
+        if let Some(channel) = system.block_on(channel_of_same_shop(&*api, others)).map_err(shown)? {
+            return Err(second_channel(&channel));
         }
     }
     if let Some(old) = known.and_then(|known| known.url).filter(|old| *old != args.url) {
@@ -116,14 +114,10 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     Ok(())
 }
 
-/// The channel under which a shop is already connected, by its URL or by a webhook.
-async fn channel_of_same_shop(api: &dyn ShopApi, url: &str, shops: Vec<Shop>) -> Result<Option<String>, ShopError> {
+/// The channel to which a shop already sends webhooks.
+async fn channel_of_same_shop(api: &dyn ShopApi, shops: Vec<Shop>) -> Result<Option<String>, ShopError> {
     for shop in shops {
-        let is_same = match &shop.url {
-            Some(known) if base_url(known) == base_url(url) => true,
-            _ => !api.webhooks(&shop.path).await?.is_empty(),
-        };
-        if is_same {
+        if !api.webhooks(&shop.path).await?.is_empty() {
             return Ok(Some(shop.channel));
         }
     }

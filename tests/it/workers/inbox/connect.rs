@@ -68,6 +68,12 @@ on_either_database! {
         assert!(run().status.success());
         assert_eq!(world.count("connections WHERE kind = 'woocommerce'"), 0);
 
+        let url = format!("http://{}/", shop.address());
+        let set = ["shop", "set", "--tenant", TENANT, "--channel", "second", "--kind", "woocommerce"];
+        let access = ["--secret-env", KEY.0, "--url", &url, "--api-key-env", KEY.0];
+        let output = process::run(world.database().url(), &[&set[..], &access].concat(), &[KEY]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("every order twice"), "{output:?}");
+
         for change in ["channel = 'first'", "url = NULL"] {
             world.database().execute(&format!("UPDATE shops SET {change}"));
             assert!(String::from_utf8_lossy(&run().stderr).contains("has the channel 'first'"), "{change}");
