@@ -31,7 +31,7 @@ pub(crate) enum Command {
     /// Notify a shop from now on of shipments and of cancellations made in the ERP.
     #[command(alias = "tell")]
     Notify(Notify),
-    /// Show a shop's status: its secret, its last webhook, and whether its API responds.
+    /// Show a shop's status: its secret, its last event, and whether its API responds.
     Check(ShopName),
     /// List the shops: tenant, channel, kind, webhook path and state.
     List,
@@ -300,8 +300,8 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
         writeln!(stdout(), "error since {}: {}", db::rfc3339(since), printable(error))?;
     }
     match events::last_received_at(db, shop)? {
-        Some(last) => writeln!(stdout(), "last webhook event: {}", db::rfc3339(last))?,
-        None => writeln!(stdout(), "no webhook event received yet")?,
+        Some(last) => writeln!(stdout(), "last event, by webhook or poll: {}", db::rfc3339(last))?,
+        None => writeln!(stdout(), "no event received yet")?,
     }
     if shop.url.is_none() {
         writeln!(stdout(), "not polled for changes: 'shop set' had no --url")?;
