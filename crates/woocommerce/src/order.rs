@@ -61,6 +61,7 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
             "lastName": text(billing, "last_name"),
             "email": text(billing, "email"),
             "phone": text(billing, "phone"),
+            "locale": language(shop),
             "business": business,
         },
         "customerId": customer,
@@ -79,6 +80,11 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
     ];
     fit(&mut body, extra.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.into()))).collect());
     Ok(body)
+}
+
+/// The language of the checkout: a translation plugin's metadata, or Polylang's field.
+fn language(shop: &Json) -> Option<Cow<'_, str>> {
+    number(shop, &[], &["wpml_language", "trp_language"]).or_else(|| text(shop, "lang"))
 }
 
 fn payment(shop: &Json, settings: &Settings) -> Value {

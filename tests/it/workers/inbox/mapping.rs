@@ -88,6 +88,17 @@ on_either_database! {
         }
     }
 
+    async fn the_language_of_the_checkout_is_read_and_is_no_edit(world: World) {
+        let shop = Woo::connect(&world);
+        let mut order = Capture::read("01b").json();
+        for (day, language) in [(19, "de"), (20, "fr")] {
+            order["date_modified_gmt"] = json!(format!("2026-12-{day}T10:00:00"));
+            order["meta_data"] = json!([{"key": "wpml_language", "value": language}]);
+            shop.send_order(&order).await;
+            assert_eq!(only_order(&world).await["customer"]["locale"], "de");
+        }
+    }
+
     async fn a_marketplace_sub_order_is_not_imported_and_its_refund_is_an_issue(world: World) {
         let shop = Woo::connect(&world);
         let parent = Capture::read("01b").json();
