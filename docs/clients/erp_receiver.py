@@ -59,9 +59,11 @@ class Receiver(BaseHTTPRequestHandler):
     def is_signed(self, body):
         sent_at = self.headers.get("Webhook-Timestamp", "0")
         text = f"{self.headers.get('Webhook-Id')}.{sent_at}.".encode() + body
-        signature = "v1," + base64.b64encode(hmac.digest(SECRET, text, hashlib.sha256)).decode()
+        expected = b"v1," + base64.b64encode(hmac.digest(SECRET, text, hashlib.sha256))
+        # While the secret is rotated, the service signs with both the new and the old one.
+        signatures = self.headers.get("Webhook-Signature", "").encode().split()
         return (
-            hmac.compare_digest(signature, self.headers.get("Webhook-Signature", ""))
+            any(hmac.compare_digest(expected, signature) for signature in signatures)
             and abs(time.time() - int(sent_at)) < 300
         )
 

@@ -84,7 +84,16 @@ async fn store_event(
     let header = |name: &str| Some(request.headers().get(name)?.to_str().ok()?.to_owned());
     let webhook = Webhook { header: &header, body: &body };
     let secret = shop.webhook_secret(&state.config.secrets);
-    match connector.authenticate(&webhook, secret.as_deref()) {
+    let mut authentication = connector.authenticate(&webhook, secret.as_deref());
+    if authentication == Authentication::Invalid
+        && let Some(previous) = shop.previous_webhook_secret(&state.config.secrets)
+    {
+        authentication = connector.authenticate(&webhook, Some(&previous));
+        if authentication == Authentication::Valid {
+            log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(); "a webhook still has the previous secret");
+        }
+    }
+    match authentication {
         Authentication::Valid => {}
         Authentication::Ping => return Ok(HttpResponse::Ok().finish()),
         Authentication::Unsigned => return Err(unsigned().into()),

@@ -108,7 +108,16 @@ impl Shop {
     /// derived one does not reveal the API key. Frozen: shops store the result.
     #[must_use]
     pub fn webhook_secret(&self, secrets: &Secrets) -> Option<String> {
-        let value = secrets.get(self.secret_variable())?;
+        self.webhook_secret_from(secrets.get(self.secret_variable())?)
+    }
+
+    /// The secret that its webhooks may still have during a rotation.
+    #[must_use]
+    pub fn previous_webhook_secret(&self, secrets: &Secrets) -> Option<String> {
+        self.webhook_secret_from(secrets.previous(self.secret_variable())?)
+    }
+
+    fn webhook_secret_from(&self, value: &str) -> Option<String> {
         if !self.secret_name.is_empty() {
             return Some(value.to_owned());
         }

@@ -220,7 +220,10 @@ fn receiver_deduplicates_an_order_from_two_databases() {
     receiver.args(["docs/clients/erp_receiver.py", &port, &erp]).current_dir(env!("CARGO_MANIFEST_DIR")).envs([secret]);
     let _receiver = Receiver(receiver.spawn().expect("make test-clients installs Python"));
 
-    let settings = [secret, ("ORDERS_ERP_ALLOW_PRIVATE", "on"), ("ORDERS_RELAY", "on")];
+    // The service is rotating the secret, and the receiver still has the old one.
+    let new = (secret.0, "bmV3bmV3bmV3bmV3bmV3bmV3bmV3bmV3");
+    let previous = ("ORDERS_SECRET_ACME_PREVIOUS", secret.1);
+    let settings = [new, previous, ("ORDERS_ERP_ALLOW_PRIVATE", "on"), ("ORDERS_RELAY", "on")];
     let url = format!("http://127.0.0.1:{port}/orders");
     let mut set = vec!["erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url];
     set.extend(["--secret-env", secret.0, "--unknown-outcome", "lookup"]);

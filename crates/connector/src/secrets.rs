@@ -17,6 +17,12 @@ impl Secrets {
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
+
+    /// The webhook secret that `name` is replacing: the variable `<name>_PREVIOUS`, unless it is blank.
+    #[must_use]
+    pub fn previous(&self, name: &str) -> Option<&str> {
+        self.get(&format!("{name}_PREVIOUS")).filter(|secret| !secret.trim().is_empty())
+    }
 }
 
 /// Keeps only the variables that have the prefix.
@@ -35,6 +41,15 @@ impl fmt::Debug for Secrets {
 #[cfg(test)]
 mod tests {
     use super::Secrets;
+
+    /// Anyone could sign with an empty secret.
+    #[test]
+    fn a_blank_previous_secret_is_unset() {
+        for (value, expected) in [("old", Some("old")), ("", None), (" ", None)] {
+            let secrets = Secrets::from_iter([("ORDERS_SECRET_A_PREVIOUS".to_owned(), value.to_owned())]);
+            assert_eq!(secrets.previous("ORDERS_SECRET_A"), expected);
+        }
+    }
 
     #[test]
     fn keeps_only_prefixed_variables_and_hides_their_values() {

@@ -159,7 +159,11 @@ fn signature_headers() -> [Parameter; 4] {
     [
         ("webhook-id", "The event id, the same in every attempt."),
         ("webhook-timestamp", "The Unix time of this attempt. Return 401 if it is more than five minutes old."),
-        ("webhook-signature", "`v1,` and the Base64 HMAC-SHA256 of `{webhook-id}.{webhook-timestamp}.{body}`."),
+        (
+            "webhook-signature",
+            "`v1,` and the Base64 HMAC-SHA256 of `{webhook-id}.{webhook-timestamp}.{body}`. \
+             While the secret is rotated there are two, separated by a space; accept either.",
+        ),
         ("Idempotency-Key", "The same as `webhook-id`."),
     ]
     .map(|(name, description)| request_header(name, description, None).required(Required::True).build())

@@ -13,8 +13,10 @@ exports.customFields = { Fulfillment: [{ name: 'erpName', type: 'string' }, { na
 function isSigned({ 'webhook-id': id, 'webhook-timestamp': time, 'webhook-signature': signature = '' }, body) {
   const secret = Buffer.from(process.env.SHOP_SECRET.replace('whsec_', ''), 'base64');
   const right = Buffer.from(`v1,${createHmac('sha256', secret).update(`${id}.${time}.${body}`).digest('base64')}`);
-  const given = Buffer.from(signature);
-  return Math.abs(Date.now() / 1000 - time) < 300 && given.length === right.length && timingSafeEqual(given, right);
+  // While the secret is rotated, the service signs with both the new and the old one.
+  const signatures = signature.split(' ').map((text) => Buffer.from(text));
+  const isRight = (given) => given.length === right.length && timingSafeEqual(given, right);
+  return Math.abs(Date.now() / 1000 - time) < 300 && signatures.some(isRight);
 }
 
 /** Vendure returns a refusal. Thrown, it rolls the transaction back. */

@@ -291,7 +291,8 @@ fn is_signed(request: &Request, secret: &[u8]) -> bool {
     let (Some(id), Some(timestamp), Some(signature)) = named else { return false };
     let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes a key of any length");
     mac.update(format!("{id}.{timestamp}.{}", request.body).as_bytes());
-    signature == format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()))
+    let expected = format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()));
+    signature.split(' ').any(|given| given == expected)
 }
 
 fn act(state: &State, request: &Request, step: Step) -> Option<String> {

@@ -17,7 +17,7 @@ impl SigningKey {
         (24..=64).contains(&bytes.len()).then_some(SigningKey(bytes))
     }
 
-    /// The value of `webhook-signature`. `timestamp` is Unix time in seconds.
+    /// One signature of `webhook-signature`. `timestamp` is Unix time in seconds.
     pub(super) fn sign(&self, id: &str, timestamp: i64, body: &str) -> String {
         let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC takes a key of any length");
         mac.update(format!("{id}.{timestamp}.{body}").as_bytes());

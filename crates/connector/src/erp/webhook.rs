@@ -88,7 +88,8 @@ impl Driver for WebhookDriver {
 struct Webhook {
     client: Client,
     url: Url,
-    key: SigningKey,
+    /// The current key and, during a rotation, the previous one.
+    keys: Vec<SigningKey>,
     unknown_outcome: UnknownOutcome,
 }
 
@@ -104,15 +105,28 @@ struct Envelope<'a> {
     settled_at: Option<Timestamp>,
 }
 
+fn signing_key(variable: &str, secret: &str) -> Result<SigningKey, Failure> {
+    SigningKey::read(secret).ok_or_else(|| {
+        let text = format!("{variable} must be the Base64 of 24 to 64 bytes, with an optional whsec_ prefix");
+        Failure::Misconfigured(text)
+    })
+}
+
 impl Webhook {
     fn open(settings: Settings<'_>, access: &Access, peer: Peer) -> Result<Webhook, Failure> {
         let (url, (name, secret)) = access.of(settings)?;
-        let key = SigningKey::read(secret).ok_or_else(|| {
-            let text = format!("{name} must be the Base64 of 24 to 64 bytes, with an optional whsec_ prefix");
-            Failure::Misconfigured(text)
-        })?;
+        let mut keys = vec![signing_key(name, secret)?];
+        if let Some(previous) = access.secrets.previous(name) {
+            keys.push(signing_key(&format!("{name}_PREVIOUS"), previous)?);
+        }
         let Options { unknown_outcome } = Options::read(settings.options)?;
-        Ok(Webhook { client: access.client.with_peer(peer), url, key, unknown_outcome })
+        Ok(Webhook { client: access.client.with_peer(peer), url, keys, unknown_outcome })
+    }
+
+    /// The value of `webhook-signature`: one signature for each key, separated by spaces.
+    fn signatures(&self, id: &str, timestamp: i64, body: &str) -> String {
+        let signatures: Vec<String> = self.keys.iter().map(|key| key.sign(id, timestamp, body)).collect();
+        signatures.join(" ")
     }
 
     fn envelope<'a>(&self, message: &'a Outgoing) -> Envelope<'a> {
@@ -142,7 +156,7 @@ impl Webhook {
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", self.key.sign(id, timestamp, delivery.payload))
+            .header("webhook-signature", self.signatures(id, timestamp, delivery.payload))
             .header("idempotency-key", id)
             .body(delivery.payload.to_owned())
             .accept_late_response();
@@ -159,7 +173,7 @@ impl Webhook {
             .header("cookie", "no-cache=1")
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", self.key.sign(id, timestamp, "")))
+            .header("webhook-signature", self.signatures(id, timestamp, "")))
     }
 
     async fn lookup(&self, delivery: &Envelope<'_>) -> Result<Option<Receipt>, Failure> {

@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 
 use super::poll::KEY;
 use support::erp::{Request, http_response};
+use support::http::send;
 use support::process;
 use support::relay::FAST;
 use support::scripted::{Action, Behaviour, Scripted};
-use support::woocommerce::{CHANNEL, SECRET, Woo, inbox};
+use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
 use support::world::{TENANT, World, on_either_database};
 
 const CREATE: &str = "POST /wp-json/wc/v3/webhooks";
@@ -112,6 +113,28 @@ on_either_database! {
         assert_eq!(world.count("shops WHERE settings LIKE '%bacs%'"), 1);
         assert_eq!(world.count("connections WHERE kind = 'woocommerce' AND options LIKE '%Versandt%'"), 1);
         assert_eq!(world.count("inbox_events"), 0);
+    }
+
+    async fn the_previous_secret_is_accepted_until_it_is_removed(world: World) {
+        let woo = Woo::connect(&world);
+        let webhook = Capture::signed("order.updated", &json!({"id": 1}));
+        for (previous, status) in [(SECRET.1, 200), ("another secret", 401), ("", 401)] {
+            world.restart(&[(SECRET.0, "a new secret"), ("ORDERS_SECRET_WOO_PREVIOUS", previous)]).await;
+            send(webhook.request(&world.anonymous(), &woo.path)).await.expect(status);
+        }
+        assert_eq!(world.count("inbox_events"), 1);
+    }
+
+    async fn a_secret_derived_from_either_api_key_is_accepted_during_a_rotation(world: World) {
+        world.shop();
+        let shop = Scripted::<Webhooks>::start();
+        let other = "ck_3:cs_4";
+        for (current, previous, is_accepted) in [(other, KEY.1, true), (KEY.1, other, true), (other, "", false)] {
+            world.restart(&[(KEY.0, current), ("ORDERS_SECRET_WOO_API_PREVIOUS", previous)]).await;
+            // The command signs its ping with the secret that it derives from `KEY`.
+            let output = connect(&world, &shop, &[]);
+            assert_eq!(output.status.success(), is_accepted, "{output:?}");
+        }
     }
 
     async fn connect_keeps_the_secret_of_a_shop_and_checks_that_the_service_has_it(world: World) {

@@ -4,8 +4,10 @@ use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Request, Step};
 use support::relay::{
-    ManualRelay, SHORT_ERP_TIMEOUT, create, end_settle_window, make_due, operation, order, outcomes, shop_with,
+    FAST, ManualRelay, SECRET, SHORT_ERP_TIMEOUT, create, end_settle_window, make_due, operation, order, outcomes,
+    shop_with,
 };
+use support::settings::config;
 use support::world::{World, on_either_database};
 
 /// The headers that no attempt changes: all but the time, the signature over it, and the span of
@@ -183,6 +185,22 @@ on_either_database! {
         let after = shop.get(&format!("/v1/orders/{order_id}")).await.expect(200);
         assert_ne!(before.header("etag"), after.header("etag"), "the ERP's change is a visible one");
         assert_eq!(erp.orders(), ["web/1001"]);
+    }
+
+    async fn a_receiver_may_have_either_secret_during_a_rotation(world: World) {
+        let erp = FakeErp::start();
+        let shop = shop_with(&world, &erp, "lookup");
+        let other = "bmV3bmV3bmV3bmV3bmV3bmV3bmV3bmV3";
+        for (number, current, previous) in [("1", other, SECRET.1), ("2", SECRET.1, other), ("3", SECRET.1, "")] {
+            let mut settings = FAST.to_vec();
+            settings.extend([(SECRET.0, current), ("ORDERS_SECRET_HOOK_PREVIOUS", previous)]);
+            let relay = ManualRelay::of(&config(world.database().url(), &settings));
+            create(&shop, number).await;
+            relay.step().await;
+        }
+        assert_eq!(erp.orders(), ["web/1", "web/2", "web/3"]);
+        let signatures = |request: &Request| request.header("webhook-signature").split(' ').count();
+        assert_eq!(erp.requests("POST").iter().map(signatures).collect::<Vec<_>>(), [2, 2, 1]);
     }
 
     async fn webhook_is_signed_and_identified(world: World) {
