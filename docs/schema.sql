@@ -9,7 +9,7 @@ CREATE TABLE api_keys (
     scopes       TEXT NOT NULL,
     created_at   TIMESTAMP NOT NULL DEFAULT (CURRENT_TIMESTAMP AT TIME ZONE 'UTC'),
     revoked_at   TIMESTAMP,
-    last_used_on DATE,
+    last_used_on TIMESTAMP,
     is_revoked   BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (key_hash),
     FOREIGN KEY (tenant_id, client_id) REFERENCES clients(tenant_id, client_id)

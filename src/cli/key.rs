@@ -28,7 +28,7 @@ pub(crate) enum Command {
         #[arg(long, value_parser = lifetime)]
         expires: Option<Duration>,
     },
-    /// List the keys: id, tenant, client, scopes, creation time, validity and day of last use.
+    /// List the keys: id, tenant, client, scopes, creation time, validity and last use, to about a minute.
     List,
     /// Revoke a key. Every later request with it is rejected, including replays.
     Revoke {
@@ -73,14 +73,15 @@ fn absolute(url: &DatabaseUrl) -> DatabaseUrl {
 
 fn list(db: &mut Db) -> Result<(), CliError> {
     let now = db.now()?;
+    writeln!(stdout(), "ID\tTENANT\tCLIENT\tSCOPES\tCREATED\tVALIDITY\tLAST USE")?;
     for key in api_key::list(db)? {
-        let KeyInfo { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_on, is_revoked } = key;
+        let KeyInfo { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_at, is_revoked } = key;
         let validity = match ends_at {
             None => "valid".to_owned(),
             Some(end) if end > now && !is_revoked => format!("valid until {}", db::rfc3339(end)),
             Some(end) => format!("ended {}", db::rfc3339(end)),
         };
-        let used = last_used_on.map_or_else(|| "never used".to_owned(), |day| format!("used {day}"));
+        let used = last_used_at.map_or_else(|| "never used".to_owned(), |at| format!("used {}", db::rfc3339(at)));
         let issued = db::rfc3339(created_at);
         writeln!(stdout(), "{key_id}\t{tenant_id}\t{client_id}\t{scopes}\t{issued}\t{validity}\t{used}")?;
     }

@@ -27,7 +27,8 @@ diesel::table! {
         scopes -> Text,
         created_at -> Timestamp,
         revoked_at -> Nullable<Timestamp>,
-        last_used_on -> Nullable<Date>,
+        #[sql_name = "last_used_on"]
+        last_used_at -> Nullable<Timestamp>,
         is_revoked -> Bool,
     }
 }

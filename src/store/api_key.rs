@@ -264,8 +264,8 @@ pub struct KeyInfo {
     pub created_at: db::Timestamp,
     /// When it was revoked or when it expires; `None` if neither applies.
     pub ends_at: Option<db::Timestamp>,
-    /// The date (UTC) of its last use, if any.
-    pub last_used_on: Option<chrono::NaiveDate>,
+    /// When its last use was stored, which is up to a minute after the request.
+    pub last_used_at: Option<db::Timestamp>,
     /// Whether it was revoked. `ends_at` cannot show that reliably, because the clock may have been
     /// ahead.
     pub is_revoked: bool,
@@ -282,7 +282,7 @@ pub fn list(db: &mut Db) -> Result<Vec<KeyInfo>, DbError> {
             api_keys::scopes,
             api_keys::created_at,
             api_keys::revoked_at,
-            api_keys::last_used_on,
+            api_keys::last_used_at,
             api_keys::is_revoked,
         ))
         .load::<KeyInfo>(conn));

@@ -1,6 +1,5 @@
-//! Tracks the date of each API key's last use, so that operators can find unused keys. Requests
-//! only add to an in-memory set, which is flushed once a minute. A key's row is updated at most
-//! once a day.
+//! Tracks each API key's last use, so that operators know when they can revoke it. Requests
+//! only add to an in-memory set, which is flushed once a minute.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};
@@ -32,17 +31,16 @@ impl UsedKeys {
     }
 }
 
-/// Sets the last-use date of these keys to today.
+/// Sets the last use of these keys to now.
 ///
 /// # Errors
 /// A database error. There is no need to retry: a key that is still in use is recorded again.
 pub fn write(db: &mut Db, used: &[String]) -> Result<(), DbError> {
-    let today = db.now()?.date();
+    let now = db.now()?;
     on_db!(db, conn => diesel::update(api_keys::table
         .filter(api_keys::key_hash.eq_any(used))
-        .filter(api_keys::last_used_on.is_null().or(api_keys::last_used_on.lt(today)))
         .filter(valid()))
-        .set(api_keys::last_used_on.eq(today))
+        .set(api_keys::last_used_at.eq(now))
         .execute(conn))?;
     Ok(())
 }

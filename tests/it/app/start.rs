@@ -236,7 +236,8 @@ on_both_databases! {
 
         let list = || printed(&process::run(database.url(), &["key", "list"], &[]));
         let listed = list();
-        assert_eq!(listed.lines().count(), 2, "{listed}");
+        assert_eq!(listed.lines().count(), 3, "{listed}");
+        assert!(listed.starts_with("ID\tTENANT\t"), "{listed}");
         assert!(!listed.contains(one.trim()) && !listed.contains(two.trim()) && !listed.contains("osk_"), "{listed}");
         let line = listed.lines().find(|line| line.contains("orders:write")).expect("the first key");
         let fields: Vec<&str> = line.split('\t').collect();
@@ -278,7 +279,8 @@ on_both_databases! {
         assert!(listed().contains("\tended "), "{}", listed());
         assert_eq!(Tally::of(database), Tally::orders(1));
         // It is revoked meanwhile, and the clock was only ahead.
-        process::run(database.url(), &["key", "revoke", listed().split('\t').next().expect("it has an id")], &[]);
+        let row = listed().lines().nth(1).expect("a key follows the header").to_owned();
+        process::run(database.url(), &["key", "revoke", row.split('\t').next().expect("it has an id")], &[]);
         database.execute("UPDATE api_keys SET revoked_at = '2999-01-01 00:00:00'");
         till.get("/v1/orders").await.expect(401);
         for bad in ["0s", "soon", "90"] {
@@ -286,14 +288,19 @@ on_both_databases! {
         }
     }
 
-    async fn last_use_of_a_key_is_stored_once_a_day(world: World) {
+    async fn last_use_of_a_key_is_stored_in_the_background(world: World) {
         let (used, _unused) = (world.shop(), world.shop());
         used.get("/v1/orders").await.expect(200);
-        let days = || world.rows("SELECT count(last_used_on) AS known FROM api_keys")[0]["known"].clone();
-        assert_eq!(days(), 0, "no request waits for it");
+        let stored = || world.rows("SELECT count(last_used_on) AS known FROM api_keys")[0]["known"].clone();
+        assert_eq!(stored(), 0, "no request waits for it");
         // A stop writes what is not written yet.
         world.restart(&[]).await;
-        assert_eq!(days(), 1);
+        assert_eq!(stored(), 1);
+        let last_use = || world.rows("SELECT max(last_used_on) AS latest FROM api_keys");
+        let first_use = last_use();
+        world.anonymous().with_api_key(used.api_key().map(str::to_owned)).get("/v1/orders").await.expect(200);
+        world.restart(&[]).await;
+        assert_ne!(last_use(), first_use, "a later use on the same day shows");
         let list = printed(&process::run(world.database().url(), &["key", "list"], &[]));
         assert_eq!((list.matches("\tused 2").count(), list.matches("\tnever used").count()), (1, 1), "{list}");
     }
