@@ -178,7 +178,10 @@ fn raise_file_limit() {
 fn start(config: &Config) -> Result<Option<trace::Export>, CliError> {
     log::info!(version = VERSION, commit = COMMIT, database:% = config.database, tracing = config.tracing; "starting");
     raise_file_limit();
-    let export = config.tracing.then(trace::Export::start).transpose()?;
+    let export = config.tracing.then(trace::Export::start).transpose().unwrap_or_else(|error| {
+        log::warn!("tracing is off: {error}");
+        None
+    });
     app::wait_for_database(config)?;
     Ok(export)
 }

@@ -15,9 +15,9 @@ const RETIRED: &[&str] = &["ORDERS_CLEANER_BATCH", "ORDERS_DAILY_QUOTA", "ORDERS
 /// The conventional variables for an outbound proxy.
 const PROXIES: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
 
-/// The variables of `.env` and the environment, with secrets read from their files.
+/// The variables of `.env` and the environment, with connection secrets read from their files.
 pub(super) fn variables() -> Result<BTreeMap<String, String>, ConfigError> {
-    read_secret_files(given_variables()?)
+    read_secret_files(given_variables()?, |name| name.starts_with(SECRET_PREFIX) || name == "DATABASE_URL")
 }
 
 /// The log format alone, so that an error in another setting can be reported in it.
@@ -29,7 +29,10 @@ pub fn log_format() -> LogFormat {
 }
 
 /// Replaces `NAME_FILE` with `NAME`, as Docker's official images do. An empty variable is unset.
-fn read_secret_files(mut variables: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, ConfigError> {
+pub(super) fn read_secret_files(
+    mut variables: BTreeMap<String, String>,
+    is_secret: fn(&str) -> bool,
+) -> Result<BTreeMap<String, String>, ConfigError> {
     let files: Vec<_> = variables.extract_if(.., |name, _| name.strip_suffix("_FILE").is_some_and(is_secret)).collect();
     for (name, path) in files.into_iter().filter(|(_, path)| !path.is_empty()) {
         let target = name.strip_suffix("_FILE").unwrap_or(&name);
@@ -46,10 +49,6 @@ fn read_secret_files(mut variables: BTreeMap<String, String>) -> Result<BTreeMap
         variables.insert(target.to_owned(), value.to_owned());
     }
     Ok(variables)
-}
-
-fn is_secret(name: &str) -> bool {
-    name.starts_with(SECRET_PREFIX) || matches!(name, "DATABASE_URL" | "OTEL_EXPORTER_OTLP_HEADERS")
 }
 
 /// The variables of `.env`, overridden by those of the environment. The file is read into a map,

@@ -265,7 +265,7 @@ impl Config {
     pub fn from_env() -> Result<Config, ConfigError> {
         let variables = environment::variables()?;
         reject_unknown(variables.keys().map(String::as_str))?;
-        let config = Config::read(|name| variables.get(name).cloned())?;
+        let mut config = Config::read(|name| variables.get(name).cloned())?;
         // libpq would choose among these hosts, bypassing the service's own failover checks.
         if let Some(hosts) = variables.get("PGHOST").filter(|hosts| hosts.contains(','))
             && config.database.has_no_host()
@@ -273,10 +273,12 @@ impl Config {
             let expected = "one host; list several in DATABASE_URL, as in postgres://shop@db1,db2/orders";
             return Err(ConfigError::invalid("PGHOST", hosts, expected));
         }
-        otel::export(&variables)?;
+        if let Err(error) = otel::export(&variables) {
+            config.disable_tracing(&error);
+        }
+        config.warnings.extend(environment::warnings(&variables));
         let database = config.database.with_options(variables.get("PGOPTIONS"));
-        let warnings = environment::warnings(&variables);
-        Ok(Config { database, secrets: variables.into_iter().collect(), warnings, ..config })
+        Ok(Config { database, secrets: variables.into_iter().collect(), ..config })
     }
 
     /// Reads the settings from `lookup`, which returns the value of a variable if it is set. The
@@ -293,9 +295,19 @@ impl Config {
             setting.long(name).env(None)
         });
         let matches = command.try_get_matches_from(arguments).map_err(|error| invalid_value(&error))?;
-        let config = Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
+        let mut config = Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
         config.validate()?;
-        Ok(Config { tracing: otel::is_enabled(&lookup)?, ..config })
+        match otel::is_enabled(&lookup) {
+            Ok(is_enabled) => config.tracing = is_enabled,
+            Err(error) => config.disable_tracing(&error),
+        }
+        Ok(config)
+    }
+
+    /// A tracing setting must not prevent the start: platforms set `OTEL_*` for every container.
+    fn disable_tracing(&mut self, error: &ConfigError) {
+        self.tracing = false;
+        self.warnings.push(format!("tracing is off: {error}"));
     }
 
     /// The default of every setting.

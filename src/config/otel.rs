@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::ConfigError;
+use super::{ConfigError, environment};
 
 /// Whether traces are exported. Unlike the SDK's default, they are off unless asked for.
 pub(super) fn is_enabled(lookup: impl Fn(&str) -> Option<String>) -> Result<bool, ConfigError> {
@@ -29,6 +29,7 @@ pub(super) fn is_enabled(lookup: impl Fn(&str) -> Option<String>) -> Result<bool
 /// Adds the `OTEL_*` variables that came from files to the process environment, the only place where
 /// the SDK looks. It goes through `dotenvy`, because this crate forbids the unsafe `set_var`.
 pub(super) fn export(variables: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    let variables = environment::read_secret_files(variables.clone(), |name| name == "OTEL_EXPORTER_OTLP_HEADERS")?;
     for (name, value) in variables.iter().filter(|(name, _)| name.starts_with("OTEL_")) {
         let quoted = value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$");
         dotenvy::from_read(format!("{name}=\"{quoted}\"").as_bytes())

@@ -107,6 +107,19 @@ on_postgres! {
         assert!((1..50).contains(&receiver.spans().len()), "{}", receiver.spans().len());
     }
 
+    async fn an_unusable_tracing_setting_is_only_a_warning(world: World) {
+        for setting in [
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"),
+            ("OTEL_EXPORTER_OTLP_ENDPOINT", "not a URL"),
+            ("OTEL_EXPORTER_OTLP_HEADERS_FILE", "/no/such/file"),
+        ] {
+            let service = world.process(&[("OTEL_TRACES_EXPORTER", "otlp"), setting]);
+            world.shop().at(service.address()).get("/v1/orders").await.expect(200);
+            let log = stop(service).await;
+            assert!(log.contains("tracing is off: OTEL_"), "{setting:?}: {log}");
+        }
+    }
+
     async fn a_frozen_receiver_blocks_neither_requests_nor_the_exit(world: World) {
         let frozen = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let url = format!("http://{}", frozen.local_addr().expect("it is bound"));
@@ -138,14 +151,12 @@ fn tracing_needs_an_endpoint_and_a_supported_protocol() {
         (&[("OTEL_EXPORTER_OTLP_ENDPOINT", "")], false),
         (&[endpoint, ("OTEL_SDK_DISABLED", "TRUE")], false),
         (&[endpoint, ("OTEL_TRACES_EXPORTER", "none")], false),
+        (&[endpoint, ("OTEL_TRACES_EXPORTER", "zipkin")], false),
+        (&[endpoint, ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")], false),
         (&[endpoint], true),
         (&[("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://collector:4318/v1/traces")], true),
         (&[("OTEL_TRACES_EXPORTER", "otlp")], true),
     ] {
         assert_eq!(enabled(settings), Ok(expected), "{settings:?}");
-    }
-    for (name, value) in [("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"), ("OTEL_TRACES_EXPORTER", "zipkin")] {
-        let error = enabled(&[endpoint, (name, value)]).expect_err("it is not supported").to_string();
-        assert!(error.starts_with(name), "{error}");
     }
 }
