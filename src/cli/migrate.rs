@@ -1,11 +1,11 @@
 //! `order-service migrate`: applies, lists or reverts the database migrations.
 
-use std::io::{Write, stdout};
+use std::io::{self, Write, stdout};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use order_service::app;
-use order_service::config::{Config, DatabaseUrl};
+use order_service::config::{Config, DatabaseUrl, LogFormat};
 use order_service::db;
 
 use super::CliError;
@@ -42,17 +42,26 @@ pub(crate) fn run(config: &Config, migrate: &Migrate) -> Result<ExitCode, CliErr
             app::wait_for_database(config)?;
             let applied = db::migrate_unless_served(url)?;
             for version in &applied {
-                writeln!(stdout(), "applied {version}")?;
+                progress(config, &format!("applied {version}"))?;
             }
-            writeln!(stdout(), "{url} is up to date; migrations applied now: {}", applied.len())?;
+            progress(config, &format!("{url} is up to date; migrations applied now: {}", applied.len()))?;
         }
         Some(Command::Status) => return status(url),
         Some(Command::DeleteAllData { .. }) => {
             let reverted = db::revert(url)?;
-            writeln!(stdout(), "{url} is empty; migrations reverted: {}", reverted.len())?;
+            progress(config, &format!("{url} is empty; migrations reverted: {}", reverted.len()))?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Reports what was done. As an init container, `migrate` writes to the service's log collector.
+fn progress(config: &Config, line: &str) -> io::Result<()> {
+    match config.log_format {
+        LogFormat::Text => writeln!(stdout(), "{line}")?,
+        LogFormat::Json => log::info!("{line}"),
+    }
+    Ok(())
 }
 
 fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {

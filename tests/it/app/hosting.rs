@@ -182,3 +182,13 @@ async fn readiness_does_not_wait_for_the_pool_and_probes_are_not_logged() {
     let log = service.log();
     assert_eq!(log.matches("order_service::access").count(), 1, "{log}");
 }
+
+#[test]
+fn migrate_honours_json_logs() {
+    let database = Database::empty(Dialect::Sqlite);
+    let output = process::run(database.url(), &["migrate"], &[("ORDERS_LOG", "json")]);
+    assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
+    let log = stderr(&output);
+    assert!(log.contains("is up to date"), "{log}");
+    assert!(log.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()), "{log}");
+}
