@@ -138,7 +138,7 @@ impl ExistingClaim {
                     body,
                 };
                 let ttl_remaining = (expires - self.now).to_std().unwrap_or_default();
-                Ok(Outcome::Replay { response, expires, ttl_remaining })
+                Ok(Outcome::Replay { operation_id: self.operation_id, response, expires, ttl_remaining })
             }
             _ => Ok(Outcome::Expired(Box::new(self.expired()))),
         }
@@ -245,7 +245,12 @@ impl Claim {
             remember_until: completed_at.map(|at| at + retention.key_retention),
         };
         db.insert(operations::table, operation)?;
-        Ok(Outcome::First { rejected: result.error.is_some(), expires: now + retention.response_ttl, response })
+        Ok(Outcome::First {
+            operation_id: request.operation_id.clone(),
+            rejected: result.error.is_some(),
+            expires: now + retention.response_ttl,
+            response,
+        })
     }
 }
 

@@ -124,6 +124,8 @@ impl StoredResponse {
 pub enum Outcome {
     /// This request executed the command, which succeeded or was rejected.
     First {
+        /// The operation of this key.
+        operation_id: String,
         /// The stored response.
         response: StoredResponse,
         /// When the response TTL ends. While the operation is not final, this is now plus the TTL.
@@ -133,6 +135,8 @@ pub enum Outcome {
     },
     /// An earlier request with the same payload executed the command.
     Replay {
+        /// The operation of this key.
+        operation_id: String,
         /// The stored response.
         response: StoredResponse,
         /// When the response TTL ends. While the operation is not final, this is now plus the TTL.

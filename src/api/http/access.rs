@@ -31,6 +31,7 @@ struct Notes {
     tenant: Option<String>,
     client: Option<String>,
     command: Option<&'static str>,
+    operation_id: Option<String>,
     outcome: Option<CommandOutcome>,
     replay: Option<(Duration, Duration)>,
 }
@@ -51,6 +52,11 @@ impl RequestNotes {
     /// Records the command name, such as `orders.create`.
     pub fn command(&self, command: &'static str) {
         self.0.borrow_mut().command = Some(command);
+    }
+
+    /// Records the operation that the command created, replayed or waited for.
+    pub fn operation(&self, operation_id: String) {
+        self.0.borrow_mut().operation_id = Some(operation_id);
     }
 
     /// Records the command's outcome. A 5xx without one counts as an internal error.
@@ -128,7 +134,8 @@ impl AccessLogEntry {
             status,
             ms = (elapsed.as_secs_f64() * 10_000.0).round() / 10.0,
             method = self.method,
-            route;
+            route,
+            operation = notes.operation_id.as_deref().unwrap_or("-");
             "request"
         );
     }

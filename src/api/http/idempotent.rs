@@ -73,18 +73,25 @@ impl<C: Command + Clone> Idempotent<C> {
 
         let mut applied = Vec::from_iter(wait.map(|wait| prefer::applied(wait).1));
         let mut response = match outcome {
-            Outcome::First { response, expires, .. } => stored_response(response, &key, expires, false),
-            Outcome::Replay { response, expires, ttl_remaining } => {
+            Outcome::First { operation_id, response, expires, .. } => {
+                notes.operation(operation_id);
+                stored_response(response, &key, expires, false)
+            }
+            Outcome::Replay { operation_id, response, expires, ttl_remaining } => {
+                notes.operation(operation_id);
                 notes.replay(ttl_remaining, app.config.response_ttl);
                 stored_response(response, &key, expires, true)
             }
             Outcome::Conflict(problem) | Outcome::Expired(problem) => return Err(error(*problem)),
-            Outcome::InProgress { operation_id } if respond_async => {
+            Outcome::InProgress { operation_id } => {
+                notes.operation(operation_id.clone());
+                if !respond_async {
+                    // Not a 2xx: the first request may still roll back, and clients take 2xx for success.
+                    return Err(error(response::in_progress(&operation_id)));
+                }
                 applied.push("respond-async".to_owned());
                 processing(&operation_id, &key)
             }
-            // Not a 2xx: the first request may still roll back, and clients take 2xx for success.
-            Outcome::InProgress { operation_id } => return Err(error(response::in_progress(&operation_id))),
         };
         if !applied.is_empty() {
             let value = HeaderValue::from_str(&applied.join(", ")).expect("preferences are ASCII");

@@ -78,6 +78,7 @@ on_either_database! {
             let expected = format!("tenant=acme client=shop command=orders.create outcome={outcome} status={status} ms=");
             assert!(line_of(number).contains(&expected), "{expected}\n{}", line_of(number));
         }
+        assert!(line_of(2).contains("operation=op_"), "{}", line_of(2));
         assert!(line_of(6).contains("outcome=fault status=500"), "{}", line_of(6));
         assert!(line_of(7).contains("tenant=- client=-") && line_of(7).contains("status=401"), "{}", line_of(7));
         assert!(line_of(8).contains("status=404") && line_of(8).contains("route=none"), "{}", line_of(8));
@@ -92,7 +93,7 @@ on_either_database! {
     async fn json_logs_have_one_object_per_line(world: World) {
         let (_database, process, shop) = service(&world, &[("RUST_LOG", "debug"), ("ORDERS_LOG", "json")]);
         let request = shop.command(Method::POST, "/v1/orders", "one", &private_order()).header("traceparent", trace(1).0);
-        send(request).await.expect(201);
+        let created = send(request).await.expect(201).json();
         let (_, log) = process.terminate();
         let lines: Vec<Value> =
             log.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))).collect();
@@ -102,7 +103,7 @@ on_either_database! {
             "time": null, "level": "INFO", "target": "order_service::access", "message": "request",
             "trace_id": trace(1).1, "tenant": "acme",
             "client": "shop", "command": "orders.create", "outcome": "executed", "status": 201, "ms": null, "method": "POST",
-            "route": "/v1/orders"
+            "route": "/v1/orders", "operation": created["operationId"]
         }));
         assert!(lines.iter().all(|line| line["message"].is_string()), "{log}");
         assert!(lines.iter().any(|line| line["message"] == "stopped"), "{log}");

@@ -140,7 +140,7 @@ async fn a_valid_traceparent_reaches_the_handler_the_response_and_the_log() {
     assert_eq!(response.status, 201);
     assert_eq!(response.header("x-trace-id"), Some(trace_id));
     assert_eq!(response.body, trace_id.as_bytes());
-    insta::assert_snapshot!(access_line(trace_id), @r#"request trace_id=00000000000000000000000000000a01 tenant=acme client="web shop\n" command=orders.create outcome=executed status=201 ms=… method=POST route=/orders/{id}"#);
+    insta::assert_snapshot!(access_line(trace_id), @r#"request trace_id=00000000000000000000000000000a01 tenant=acme client="web shop\n" command=orders.create outcome=executed status=201 ms=… method=POST route=/orders/{id} operation=-"#);
     assert!(response.metrics.contains(r#"orders_commands_total{command="orders.create",outcome="executed"} 1"#));
     assert!(
         response.metrics.contains(r#"orders_http_requests_total{method="POST",route="/orders/{id}",status="201"} 1"#)
@@ -169,7 +169,7 @@ async fn an_unknown_path_is_not_logged() {
     let response =
         send(traced(TestRequest::with_uri("/x%0Astatus=200?a=b").method("BREW".parse().unwrap()), trace_id)).await;
     assert_eq!(response.status, 404);
-    insta::assert_snapshot!(access_line(trace_id), @"request trace_id=00000000000000000000000000000a02 tenant=- client=- command=- outcome=- status=404 ms=… method=other route=none");
+    insta::assert_snapshot!(access_line(trace_id), @"request trace_id=00000000000000000000000000000a02 tenant=- client=- command=- outcome=- status=404 ms=… method=other route=none operation=-");
 }
 
 #[actix_web::test]
