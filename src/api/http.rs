@@ -10,6 +10,7 @@ pub mod limits;
 pub(crate) mod page;
 pub(crate) mod path;
 pub(super) mod prefer;
+pub(crate) mod prefix;
 pub(super) mod rate_limit;
 pub(super) mod reader;
 pub mod trace;

@@ -4,7 +4,7 @@
 //! Each page is a module with an Askama template in `templates`. `request` authenticates,
 //! `command` submits forms, and `queries` holds the queries that only the desk needs.
 
-use actix_web::middleware::DefaultHeaders;
+use actix_web::middleware::{DefaultHeaders, from_fn};
 use actix_web::web;
 
 mod actions;
@@ -28,6 +28,7 @@ mod money_form;
 mod order;
 mod orders;
 mod overview;
+mod prefix;
 mod queries;
 mod remote;
 mod request;
@@ -48,6 +49,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
         .add(("Referrer-Policy", "same-origin"));
     service.service(
         web::scope("/desk")
+            .wrap(from_fn(prefix::middleware))
             .wrap(headers)
             .route("", request::page(overview::show))
             .route("/", request::page(overview::show))

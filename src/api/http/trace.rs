@@ -14,6 +14,7 @@ use futures_util::FutureExt;
 
 use crate::api::http::access::{AccessLogEntry, RequestNotes};
 use crate::api::http::error::{self, ApiError};
+use crate::api::http::prefix;
 use crate::api::http::trace_id::TraceId;
 use crate::db::ERROR_LOG;
 use crate::problem::{Code, Problem};
@@ -23,7 +24,7 @@ use crate::telemetry::trace::traceparent;
 pub const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
 
 /// Adds the [`TraceId`] and the `RequestNotes` to the request's extensions, puts the trace id into
-/// error responses, and logs and counts the request.
+/// error responses and a gateway's prefix into `Location`, and logs and counts the request.
 ///
 /// # Errors
 /// After a panic or another middleware's error, the request has been consumed. actix then needs the
@@ -42,6 +43,7 @@ pub async fn middleware(
     let error = match result {
         Ok(Ok(response)) => {
             let mut response = error::finish_error(response, &trace_id);
+            prefix::add_to_location(&mut response);
             set_trace_header(response.headers_mut(), &trace_id);
             log_entry.finish(response.status().as_u16(), response.request().match_pattern().as_deref());
             return Ok(response);

@@ -26,8 +26,11 @@ window.onload = () => {
   // Within a path, the command comes before the read.
   const sortKey = (operation) => `${operation.get("path")} ${operation.get("method") === "get" ? 1 : 0}`;
 
+  // A gateway may publish the service under a path prefix.
+  const prefix = new URL("..", location.href).pathname.slice(0, -1);
+
   window.ui = SwaggerUIBundle({
-    url: "/openapi.json",
+    url: `${location.origin}${prefix}/openapi.json`,
     dom_id: "#swagger-ui",
     deepLinking: true,
     tryItOutEnabled: true,
@@ -42,9 +45,11 @@ window.onload = () => {
     },
     responseInterceptor: (response) => {
       if (response.url.endsWith("/openapi.json")) {
-        const { example } = JSON.parse(response.text).components.parameters["Idempotency-Key"];
+        const spec = JSON.parse(response.text);
+        if (prefix) spec.servers[0].url = location.origin + prefix;
+        const { example } = spec.components.parameters["Idempotency-Key"];
         // Every externalOrderId in the examples starts with 4821.
-        response.text = response.text.replaceAll(example, key).replaceAll("4821", orders);
+        response.text = JSON.stringify(spec).replaceAll(example, key).replaceAll("4821", orders);
       }
       return response;
     },

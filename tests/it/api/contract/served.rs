@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{closed, examples_of, faults, made, operation_of, operations, resolved};
 use support::database::Dialect;
 use support::http::{Caller, Response, send};
+use support::orders::smallest;
 use support::world::{World, prove};
 
 /// Headers of the transport and of CORS, which no operation declares.
@@ -185,6 +186,27 @@ fn swagger_ui_is_served_with_all_its_assets() {
         let initializer = anonymous.get("/docs/swagger-initializer.js").await.expect(200).text();
         assert!(initializer.contains("\"/openapi.json\""), "{initializer}");
         anonymous.get("/docs/nothing.js").await.expect(404);
+    });
+}
+
+#[test]
+fn locations_and_desk_links_stay_under_a_forwarded_prefix() {
+    on_sqlite(|world| async move {
+        let shop = world.shop();
+        let forward = |request: reqwest::RequestBuilder| send(request.header("x-forwarded-prefix", "/shop"));
+        let created = forward(shop.command(Method::POST, "/v1/orders", "one", &smallest())).await.expect(201);
+        let replayed = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
+        let path = replayed.header("location").expect("an order has a location");
+        assert_eq!(created.header("location"), Some(format!("/shop{path}").as_str()));
+        assert_eq!(created.text(), replayed.text());
+
+        let redirect = forward(shop.request(Method::GET, "/desk")).await.expect(303);
+        assert_eq!(redirect.header("location"), Some("/shop/desk/sign-in?back=%2Fdesk"));
+        let page = forward(shop.request(Method::GET, "/desk/sign-in")).await.expect(200).text();
+        // The way back gets its prefix later, as a `Location`.
+        for part in ["href=\"/shop/desk/", "src=\"/shop/desk/", "action=\"/shop/desk/", "value=\"/desk"] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
     });
 }
 
