@@ -20,7 +20,8 @@ euro = env.ref("base.EUR")
 euro.active = True
 env.company.currency_id = euro
 env["product.pricelist"].search([]).currency_id = euro
-for rate in (7, 19):
+# The chart of Odoo 19 has a tax of 0 % already.
+for rate in (7, 19) if version >= 19 else (0, 7, 19):
     env["account.tax"].create({"name": f"{rate}%", "amount": rate, "type_tax_use": "sale"})
 for kind, codes in {"consu": ["MUG-01"], "service": ["ROUNDING", "SHIPPING", "DISCOUNT"]}.items():
     for code in codes:
