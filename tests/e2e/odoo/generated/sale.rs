@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::generator::{ErpEdit, Event, Product};
 use super::shop::{NAMES, SHIPPING, Shop};
+use crate::odoo::server::Odoo;
 use crate::odoo::tenant::Tenant;
 
 /// The products' codes, for each invoicing policy.
@@ -59,6 +60,21 @@ pub struct Line {
     pub kept: i64,
     pub returned: i64,
     pub open: i64,
+}
+
+impl Line {
+    /// What staff enter for a new quantity. In Odoo 17 that includes the price, which would become the list price.
+    fn with_quantity(&self, qty: i64) -> Value {
+        let mut values = json!({"product_uom_qty": qty});
+        if Odoo::version() == 17 {
+            values["price_unit"] = json!(euros(self.price));
+        }
+        values
+    }
+}
+
+fn euros(cents: i64) -> f64 {
+    f64::from(i32::try_from(cents).expect("it is small")) / 100.0
 }
 
 #[derive(Debug, Deserialize)]
@@ -191,7 +207,7 @@ impl<'a> Sale<'a> {
             }
             ErpEdit::Strike(product) if self.goods(product).open > 0 => {
                 let line = self.goods(product);
-                self.call("sale.order.line/write", &[line.id], json!({"vals": {"product_uom_qty": line.qty - 1}}));
+                self.call("sale.order.line/write", &[line.id], json!({"vals": line.with_quantity(line.qty - 1)}));
             }
             ErpEdit::DropDelivery => {
                 for picking in self.tenant.odoo.lines("id", &self.open_transfers()) {
@@ -233,8 +249,8 @@ impl<'a> Sale<'a> {
 
     /// Sets what the open delivery holds of a line, and the line's own quantity.
     pub fn set_quantities(&self, line: &Line, open: i64, qty: i64) {
-        self.call("sale.order.line/write", &[line.id], json!({"vals": {"product_uom_qty": line.kept + open}}));
-        let only_the_line = json!({"vals": {"product_uom_qty": qty}, "context": {"skip_procurement": true}});
+        self.call("sale.order.line/write", &[line.id], json!({"vals": line.with_quantity(line.kept + open)}));
+        let only_the_line = json!({"vals": line.with_quantity(qty), "context": {"skip_procurement": true}});
         self.call("sale.order.line/write", &[line.id], only_the_line);
     }
 
@@ -276,8 +292,10 @@ impl<'a> Sale<'a> {
         let Some(left) = self.moves(line, "state = 'done'").pop().filter(|_| qty > 0) else { return };
         let row =
             json!([0, 0, {"move_id": left.id, "product_id": left.product_id, "quantity": qty, "to_refund": true}]);
-        let wizard = json!({"picking_id": left.picking_id, "product_return_moves": [row]});
-        self.press("stock.return.picking/action_create_returns", self.create("stock.return.picking", &wizard));
+        // Odoo 17 computes no return location for a wizard that is created with its rows.
+        let wizard = self.create("stock.return.picking", &json!({"picking_id": left.picking_id}));
+        self.call("stock.return.picking/write", &[wizard], json!({"vals": {"product_return_moves": [[5], row]}}));
+        self.press("stock.return.picking/action_create_returns", wizard);
         self.call("stock.move/write", &[self.tenant.odoo.id("stock_move")], json!({"vals": {"quantity": qty}}));
         assert_eq!(self.press("stock.picking/button_validate", self.tenant.odoo.id("stock_picking")), true);
     }
@@ -296,7 +314,7 @@ impl<'a> Sale<'a> {
     /// Drafts a credit note for an amount below zero, and otherwise the reversal of one.
     pub fn book(&self, cents: i64) {
         let reversed = self.documents.iter().rfind(|document| document.total.signum() == -cents.signum());
-        let price = f64::from(i32::try_from(cents.abs()).expect("it is small")) / 100.0;
+        let price = euros(cents.abs());
         let document = json!({
             "move_type": if cents < 0 { "out_refund" } else { "out_invoice" },
             "partner_id": self.head.partner_invoice_id,
