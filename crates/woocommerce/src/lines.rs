@@ -29,7 +29,8 @@ pub(super) struct Line {
 /// A variation as it was bought.
 pub(super) struct Variation {
     id: String,
-    /// The keys and values of its attributes.
+    /// The keys and values of its visible metadata. Nothing there tells a size from an engraving, so
+    /// all of it counts: a needless question at the desk is better than the wrong size.
     choices: Vec<(String, String)>,
 }
 
@@ -165,18 +166,11 @@ pub(super) fn sku(line: &Json, settings: &Settings) -> Option<String> {
 
 pub(super) fn variation(line: &Json) -> Option<Variation> {
     let choice = |entry: &Json| {
-        let key = entry.text("key").filter(|key| is_attribute(key))?;
+        let key = entry.text("key").filter(|key| !key.starts_with('_'))?;
         Some((key.to_owned(), text(entry, "value")?.into_owned()))
     };
     let id = variation_id(line)?;
     Some(Variation { id, choices: list(line, "meta_data").into_iter().filter_map(choice).collect() })
-}
-
-/// Whether a key of a line's metadata may be an attribute of its variation. The shop stores those
-/// under their slug: `pa_size` or `sleeve-length`. Add-ons use a label or an identifier, such as
-/// `Engraving` or `gift_text`. An add-on that looks like a slug only causes a question at the desk.
-fn is_attribute(key: &str) -> bool {
-    key.starts_with("pa_") || !key.contains(|letter: char| letter.is_uppercase() || [' ', '_'].contains(&letter))
 }
 
 fn variation_id(line: &Json) -> Option<String> {
@@ -228,18 +222,16 @@ mod tests {
     use model::money::exact;
 
     #[test]
-    fn attributes_tell_variants_apart_and_add_ons_do_not() {
+    fn every_visible_option_tells_variants_apart() {
         let id_with = |key: &str, value: &str| {
             let line = json!({"variation_id": 22, "meta_data": [{"key": key, "value": value}]}).to_string();
             let line = model::json::parse(line.as_bytes()).expect("it is JSON");
             variation(&line).expect("it is a variation").variant_id("web")
         };
-        for key in ["size", "pa_shoe_size", "sleeve-length", "%d1%86"] {
+        for key in ["size", "pa_shoe_size", "shoe_size", "Size", "%d1%86"] {
             assert_ne!(id_with(key, "S"), id_with(key, "L"), "{key}");
         }
-        for key in ["Engraving", "your text", "gift_text", "_reduced_stock"] {
-            assert_eq!(id_with(key, "Ann"), "web#22", "{key}");
-        }
+        assert_eq!(id_with("_reduced_stock", "1"), "web#22");
     }
 
     #[test]
