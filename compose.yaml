@@ -36,8 +36,14 @@ services:
     environment:
       POSTGRES_USER: orders
       POSTGRES_PASSWORD: *password
+      # For the tools that `docker compose exec` runs here.
+      PGUSER: orders
+      BACKUP_DATABASE_URL: postgres:///orders
     volumes:
       - postgres:/var/lib/postgresql/data
+      # Not a volume, so that `docker compose down --volumes` leaves the backups.
+      - ./backups:/backups:z
+      - ./deploy/backup/backup.sh:/usr/local/bin/backup:ro,z
     healthcheck:
       # Over TCP, because the server that initialises the database listens only on its socket.
       test: [CMD, pg_isready, --host=127.0.0.1, --username=orders]

@@ -110,7 +110,8 @@ groups:
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersChannelSilent
-        expr: time() - max by (tenant, channel) (orders_channel_last_order_timestamp_seconds) > 86400
+        # tests/tools/smoke.sh sends only one order.
+        expr: time() - max by (tenant, channel) (orders_channel_last_order_timestamp_seconds{tenant!="smoke-test"}) > 86400
         labels:
           severity: warning
         annotations:

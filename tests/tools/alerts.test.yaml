@@ -18,6 +18,7 @@ tests:
       - { series: 'orders_stuck_differences{instance="a",tenant="acme"}', values: "0x1500" }
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0+60x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0+60x1500" }
+      - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="smoke-test"}', values: "0x1500" }
       - { series: 'orders_erp_polled_timestamp_seconds{instance="a",tenant="acme"}', values: "0+60x1500" }
       - { series: 'orders_stock_synced_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0+60x1500" }
       - { series: 'orders_cleaner_oldest_due_timestamp_seconds{instance="a"}', values: "600000x1500" }

@@ -6,11 +6,18 @@ resources:
   - deployment.yaml
   - service.yaml
   - disruption-budget.yaml
+  - maintenance.yaml
+  - backup.yaml
+  - ../../backup
 
 images:
   - name: order-service
     newName: registry.example/order-service
-    newTag: 0.2.0
+    newTag: 0.3.0
+  # For backup and restore. Use your server's major version.
+  - name: postgres
+    newName: docker.io/library/postgres
+    newTag: "17"
 
 # The settings of .env.example. A change restarts the pods.
 configMapGenerator:

@@ -1,30 +1,27 @@
-# Each pod serves the API and delivers messages.
+# Each pod delivers messages and processes the inbox. The Service does not select it.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: order-service
+  name: order-service-relay
   labels:
-    app.kubernetes.io/name: order-service
+    app.kubernetes.io/name: order-service-relay
+    app.kubernetes.io/part-of: order-service
 spec:
   replicas: 2
-  # Scale to zero before the upgrade to 0.3: its migration fails while an old pod runs.
-  strategy:
-    rollingUpdate:
-      maxSurge: 1
-      maxUnavailable: 0
   selector:
     matchLabels:
-      app.kubernetes.io/name: order-service
+      app.kubernetes.io/name: order-service-relay
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: order-service
+        app.kubernetes.io/name: order-service-relay
+        app.kubernetes.io/part-of: order-service
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9464"
     spec:
       automountServiceAccountToken: false
-      # Above the preStop delay plus ORDERS_DRAIN.
+      # Above ORDERS_DRAIN.
       terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
@@ -36,35 +33,11 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              app.kubernetes.io/name: order-service
-      # No probe can kill a long migration here. Pods that start together take turns.
-      initContainers:
-        - name: migrate
-          image: order-service
-          args: [migrate]
-          envFrom:
-            - configMapRef:
-                name: order-service
-            - secretRef:
-                name: order-service
-          volumeMounts:
-            - name: database-ca
-              mountPath: /etc/database-ca
-          resources:
-            requests:
-              cpu: 100m
-              memory: 64Mi
-            limits:
-              memory: 256Mi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+              app.kubernetes.io/name: order-service-relay
       containers:
         - name: order-service
           image: order-service
-          args: [serve]
+          args: [relay]
           envFrom:
             - configMapRef:
                 name: order-service
@@ -75,33 +48,26 @@ spec:
             - name: database-ca
               mountPath: /etc/database-ca
           ports:
-            - name: http
-              containerPort: 8080
             - name: metrics
               containerPort: 9464
           # Longer than ORDERS_DATABASE_WAIT, during which no port is open.
           startupProbe:
             httpGet:
               path: /healthz
-              port: http
+              port: metrics
             periodSeconds: 2
             failureThreshold: 30
           livenessProbe:
             httpGet:
               path: /healthz
-              port: http
+              port: metrics
             timeoutSeconds: 5
           readinessProbe:
             httpGet:
               path: /readyz
-              port: http
+              port: metrics
             periodSeconds: 5
             timeoutSeconds: 2
-          lifecycle:
-            # SIGTERM closes the port at once, so first let the load balancers drop this pod.
-            preStop:
-              exec:
-                command: [sleep, "5"]
           resources:
             requests:
               cpu: 250m
