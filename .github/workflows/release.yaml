@@ -1,4 +1,5 @@
-# Publishes the image, the Debian package and idempotency-check for a tag such as v0.2.0.
+# Publishes the image, the Debian package and idempotency-check for a tag such as v1.2.3, once
+# every other job has passed.
 name: Release
 
 on:
@@ -12,8 +13,50 @@ jobs:
   checks:
     uses: ./.github/workflows/ci.yaml
 
+  image:
+    strategy:
+      matrix:
+        include:
+          - { os: ubuntu-24.04, arch: amd64 }
+          - { os: ubuntu-24.04-arm, arch: arm64 }
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    env:
+      ARCH: ${{ matrix.arch }}
+    steps:
+      - uses: actions/checkout@v5
+      - name: Build the image, also under the name that Compose expects
+        run: |
+          docker build --build-arg "GIT_COMMIT=$GITHUB_SHA" --tag "order-service:$ARCH" --tag order-service-orders \
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
+            --label "org.opencontainers.image.revision=$GITHUB_SHA" \
+            --label "org.opencontainers.image.version=${GITHUB_REF_NAME#v}" .
+      - name: Deliver an order through Compose
+        run: |
+          echo "POSTGRES_PASSWORD=$(openssl rand -hex 16)" > .env
+          docker compose up --no-build --wait
+          sh tests/tools/smoke.sh http://127.0.0.1:8080 docker compose exec -T orders order-service
+      - name: Find the order in a restored backup
+        run: |
+          pg() { docker compose exec -T postgres "$@"; }
+          pg backup /backups
+          pg createdb orders_rehearsal
+          pg pg_restore --single-transaction --dbname=orders_rehearsal /backups/latest
+          test "$(pg psql -At --dbname=orders_rehearsal --command='SELECT count(*) FROM orders')" = 1
+      - if: failure()
+        run: docker compose logs
+      - run: docker save --output "$ARCH.tar" "order-service:$ARCH"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-${{ matrix.arch }}
+          path: ${{ matrix.arch }}.tar
+          if-no-files-found: error
+
   package:
-    runs-on: ubuntu-latest
+    strategy:
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.os }}
     # The oldest supported Debian, because the package needs at least its glibc.
     container: rust:1.95-bookworm
     steps:
@@ -23,9 +66,15 @@ jobs:
       - run: make package
         env:
           GIT_COMMIT: ${{ github.sha }}
+      - name: Install the package, and deliver an order
+        run: |
+          apt-get update && apt-get install --yes --no-install-recommends ./target/debian/*.deb
+          order-service serve &
+          sh tests/tools/smoke.sh http://127.0.0.1:8080 order-service
+          kill $!
       - uses: actions/upload-artifact@v4
         with:
-          name: package-debian
+          name: package-debian-${{ runner.arch }}
           path: target/debian/*.deb
           if-no-files-found: error
 
@@ -64,36 +113,41 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [checks, package, checker]
+    needs: [checks, image, package, checker]
     runs-on: ubuntu-latest
     permissions:
       contents: write
       packages: write
     steps:
       - uses: actions/checkout@v5
-      - uses: docker/setup-buildx-action@v3
       - uses: docker/login-action@v3
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
-      - id: metadata
-        uses: docker/metadata-action@v5
+      - uses: actions/download-artifact@v4
         with:
-          images: ghcr.io/${{ github.repository }}
-          tags: type=semver,pattern={{version}}
-      - uses: docker/build-push-action@v6
-        with:
-          context: .
-          push: true
-          build-args: GIT_COMMIT=${{ github.sha }}
-          tags: ${{ steps.metadata.outputs.tags }}
-          labels: ${{ steps.metadata.outputs.labels }}
+          pattern: image-*
+          merge-multiple: true
+          path: image
       - uses: actions/download-artifact@v4
         with:
           pattern: package-*
           merge-multiple: true
           path: package
+      - name: Push the tested images under one tag, and record its digest
+        run: |
+          image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+          for arch in amd64 arm64; do
+            docker load --input "image/$arch.tar"
+            docker tag "order-service:$arch" "$image-$arch"
+            docker push "$image-$arch"
+          done
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+          digest=$(docker buildx imagetools inspect "$image" --format '{{json .Manifest}}' | jq --exit-status --raw-output .digest)
+          echo "$image@$digest" > package/image.txt
+      - run: sha256sum -- * > SHA256SUMS
+        working-directory: package
       - run: gh release create "$GITHUB_REF_NAME" package/* --verify-tag --notes "See CHANGELOG.md."
         env:
           GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,24 @@
+# The tests against a real Odoo are too slow for every push, and Debian's package of it changes.
+name: Odoo
+
+on:
+  schedule:
+    - cron: "23 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  odoo:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: rust:1.95-bookworm
+      # Reaps the servers that the tests kill.
+      options: --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v5
+      - uses: Swatinem/rust-cache@v2
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
+      - run: make test-odoo
