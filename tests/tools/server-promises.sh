@@ -17,7 +17,8 @@ for database in orders orders_before; do
     [ "$(su - postgres -c "psql -At --dbname=$database --command='SELECT count(*) FROM orders'")" = 1 ]
 done
 [ "$(stat --format='%a %U %G' /etc/order-service/env)" = '640 root order-service' ]
-[ "$(dpkg-query --showformat='${Version}' --show order-service)" = 0.2.0-1 ]
+dpkg-query --showformat='${Version}' --show order-service | grep '+next$'
+ls /usr/share/doc/order-service/docs/runbook.md /usr/share/doc/order-service/grafana-dashboard.json
 
 # All that was started runs, and the service may do little else.
 systemctl is-active order-service nginx nftables postgresql prometheus order-service-backup.timer
@@ -39,9 +40,9 @@ up() { curl -s 'http://127.0.0.1:9090/api/v1/query?query=up\{job="order-service"
 eventually up
 curl -s http://127.0.0.1:9090/api/v1/rules | grep -q OrdersConnectionRests
 
-# Two servers on one PostgreSQL. One is upgraded and taken back, the other keeps the version before. Meanwhile a shop sends its
+# Two servers on one PostgreSQL. One is taken back and upgraded, the other keeps the version before. Meanwhile a shop sends its
 # orders through nginx, and each again to the other server: whichever server responds, it is one order.
-dpkg-deb --extract /root/order-service_0.2.0-1_amd64.deb /srv/other
+dpkg-deb --extract /root/order-service_current.deb /srv/other
 systemd-run --unit=other --uid=order-service --working-directory=/var/lib/order-service \
     --setenv=ORDERS_BIND=127.0.0.1:8081 --setenv=ORDERS_METRICS_BIND= /srv/other/usr/bin/order-service serve
 sed -i 's/^    server 127.0.0.1:8080\(.*\)/&\n    server 127.0.0.1:8081\1/' /etc/nginx/sites-enabled/order-service
@@ -64,8 +65,8 @@ sell() {
 sold_more() { [ "$(wc -l </root/responses)" -gt "$(($1 + 20))" ]; }
 touch /run/open /root/responses
 (set +x; sell) &
-for version in 0.3.0 0.2.0; do
-    apt-get install -y --allow-downgrades "/root/order-service_$version-1_amd64.deb"
+for package in order-service_current.deb new/order-service_next.deb; do
+    apt-get install -y --allow-downgrades "/root/$package"
     eventually sh /root/healthy.sh
     eventually sold_more "$(wc -l </root/responses)"
 done
@@ -105,9 +106,9 @@ if systemctl restart order-service; then exit 1; fi
 journalctl -u order-service | grep 'ORDERS_POOLSIZE is not a setting'
 sed -i '/^ORDERS_POOLSIZE/d; /^DATABASE_URL/d' /etc/order-service/env
 
-# Without PostgreSQL: a file, and a copy of it.
+# Without PostgreSQL: a delivered order in a file, and a copy of it.
 systemctl restart order-service
-eventually sh /root/healthy.sh
+sh /root/smoke.sh http://127.0.0.1:8080 runuser -u order-service -- order-service
 
 # Neither systemd nor one backup takes all copies that look old, and the link leads to the new one whatever the names say.
 copies=/var/backups/order-service

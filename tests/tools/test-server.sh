@@ -26,12 +26,13 @@ rm -rf "$tree"
 cp -a --reflink=auto "$clean" "$tree"
 trap 'rm -rf "$tree" "$place/next"' EXIT
 
-cp "$package" "$tree/root/order-service_0.2.0-1_amd64.deb"
+cp "$package" "$tree/root/order-service_current.deb"
 # The next release, as far as dpkg can tell.
 rm -rf "$place/next"
 dpkg-deb --raw-extract "$package" "$place/next"
-sed -i 's/^Version: .*/Version: 0.3.0-1/' "$place/next/DEBIAN/control"
-dpkg-deb -Znone --root-owner-group --build "$place/next" "$tree/root/order-service_0.3.0-1_amd64.deb" >/dev/null
+sed -i 's/^Version: .*/&+next/' "$place/next/DEBIAN/control"
+mkdir "$tree/root/new"
+dpkg-deb -Znone --root-owner-group --build "$place/next" "$tree/root/new/order-service_next.deb" >/dev/null
 
 {
     echo 'set -eux'
@@ -40,6 +41,7 @@ dpkg-deb -Znone --root-owner-group --build "$place/next" "$tree/root/order-servi
     awk '/^```sh$/ { block = 1; next } /^```$/ { block = 0 } block' docs/deployment.md
 } >"$tree/root/page.sh"
 sed -n "s/^    CMD \(bash .*\)/\1/p" Dockerfile >"$tree/root/healthy.sh"
+cp tests/tools/smoke.sh "$tree/root/"
 cp tests/tools/server-promises.sh "$tree/root/promises.sh"
 cat >"$tree/etc/systemd/system/page.service" <<'UNIT'
 [Service]
