@@ -231,6 +231,8 @@ on_postgres! {
         shop.order["line_items"][1]["taxes"] = json!([]);
         shop.order["line_items"][1]["total_tax"] = json!("0.00");
         shop.save().await;
+        // The old total adds a line for the difference, which has no id.
+        assert_eq!(shop.tenant.odoo.lines("round(price_total, 2)", "sale_order_line WHERE name LIKE 'Difference%'"), ["-22.43"]);
         shop.edit(&[(MUG, 1), (BOOK, 1)]).await;
         shop.set_status("processing").await;
         shop.expect("sale 41.80 1 1", &[]);

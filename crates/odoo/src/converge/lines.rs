@@ -10,10 +10,11 @@ use rust_decimal::Decimal;
 use serde_json::{Map, Value, json};
 
 use super::position::Position;
-use super::snapshot::{Origin, Sale, SaleLine};
+use super::snapshot::{ADDED_LINE, Origin, Sale, SaleLine};
 use super::{Goal, Problems};
 use crate::api::Row;
 use crate::delivery::PICKING;
+use crate::external_id::ExternalId;
 use crate::{SALE, SALE_LINE, Session, accepted, as_own_row, number, sale};
 
 impl Session<'_> {
@@ -53,7 +54,7 @@ impl Session<'_> {
         let mut added = Vec::new();
         let mut updates = Vec::new();
         let mut has_kept_price = false;
-        for ((line, sold), row) in order.items.iter().zip(self.pair(order, sale)).zip(rows) {
+        for (place, ((line, sold), row)) in order.items.iter().zip(self.pair(order, sale)).zip(rows).enumerate() {
             let is_meant = goal.covers_all_lines() || (sold.is_none() && is_refunded_and_missing(goal, sale, line));
             if !is_meant {
                 continue;
@@ -76,10 +77,8 @@ impl Session<'_> {
                     updates.extend((!values.is_empty()).then(|| json!([1, sold.id, values])));
                 }
                 (None, Ok(row)) => {
-                    let id = line.line_id.as_ref().map(|id| self.line_id(&goal.delivery.reference, id).to_string());
-                    added.push(
-                        [vec![("id", id.unwrap_or_default()), ("order_id/.id", sale.id.to_string())], row].concat(),
-                    );
+                    let id = self.new_line_id(goal, line, place);
+                    added.push([vec![("id", id.to_string()), ("order_id/.id", sale.id.to_string())], row].concat());
                 }
             }
         }
@@ -95,6 +94,15 @@ impl Session<'_> {
         let written = self.while_unlocked(sale.id, write).await;
         self.refresh(goal, sale).await?;
         written.map(|()| has_kept_price)
+    }
+
+    /// Odoo imports no line without an external id. One that has no `lineId` is named by the message
+    /// that adds it, and by its place in the order.
+    fn new_line_id(&self, goal: &Goal<'_>, line: &OrderLine, place: usize) -> ExternalId {
+        match &line.line_id {
+            Some(line_id) => self.line_id(&goal.delivery.reference, line_id),
+            None => ExternalId::of(&[self.tenant, ADDED_LINE, &goal.delivery.message_id, &place.to_string()]),
+        }
     }
 
     /// Sets the quantities of the lines and of the open deliveries.

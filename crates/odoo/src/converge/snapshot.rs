@@ -16,6 +16,9 @@ use crate::{SALE, SALE_LINE, Session, gone, linked_id, sale, state};
 
 pub(super) const MOVE: &str = "stock.move";
 
+/// Marks the external id of a line that an edit has added without a `lineId`.
+pub(super) const ADDED_LINE: &str = "added";
+
 const SALE_FIELDS: &[&str] =
     &["invoice_ids", "partner_id", "partner_invoice_id", "pricelist_id", "fiscal_position_id", "client_order_ref"];
 
@@ -254,9 +257,10 @@ impl Session<'_> {
         let line = |row: &Json| {
             let id = value::id(row, &["id"])?;
             let name = names.text(&id.to_string()).unwrap_or_default();
+            let is_added = ExternalId::part_after(name, &[self.tenant, ADDED_LINE]).is_some();
             let origin = match ExternalId::part_after(name, &[self.tenant, "line", reference]) {
                 Some(line_id) => Origin::Line(line_id),
-                None if ExternalId::is_of_tenant(name, self.tenant) => Origin::Rounding,
+                None if ExternalId::is_of_tenant(name, self.tenant) && !is_added => Origin::Rounding,
                 None => Origin::Unknown,
             };
             let moves: Vec<&Json> = moves.iter().filter(|one| linked_id(one, "sale_line_id") == Some(id)).collect();

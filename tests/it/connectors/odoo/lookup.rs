@@ -103,3 +103,20 @@ async fn odoo_crash_rejects_no_order() {
         }
     }
 }
+
+/// The fake lists no lines of a sale, so only their external ids keep a second import from adding them again.
+#[actix_web::test]
+async fn an_edit_adds_each_line_without_a_line_id_once() {
+    let odoo = FakeOdoo::start();
+    let gateway = gateway(&odoo);
+    let mut order = small(1);
+    gateway.send(&created(&order)).await.expect("it is sold");
+    order["items"] = json!([{"sku": "TEE", "qty": 1}, {"sku": "TEE", "qty": 2}]);
+    for _ in 0..2 {
+        odoo.script("sale.order.line/load", &[Action::ExecuteThenCut]);
+        let edit = delivery(MessageType::OrderAmended, "web/1", &order);
+        let failure = gateway.send(&edit).await.expect_err("the response is lost");
+        assert_eq!(orders(&odoo)[0]["order_line"], json!([1, 2, 3]), "{failure}");
+    }
+    assert_eq!(odoo.requests("sale.order.line/load"), 2);
+}
