@@ -219,6 +219,14 @@ fn restore_keeps_the_old_database_and_rejects_invalid_backups() {
 }
 
 #[test]
+fn an_empty_database_does_not_count_as_restored() {
+    let database = Database::empty(Dialect::Postgres);
+    let output = process::run(database.url(), &["restored"], &[]);
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the database is empty"), "{output:?}");
+}
+
+#[test]
 fn an_orphaned_wal_does_not_corrupt_the_restored_database() {
     let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
