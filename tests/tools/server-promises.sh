@@ -13,7 +13,8 @@ eventually() {
 }
 
 # The order is there once, in the database that was restored and in the one before, and nobody else can read the settings.
-for database in orders orders_before; do
+before=$(su - postgres -c 'psql -At --list' | grep -o '^orders_before_[0-9]*')
+for database in orders "$before"; do
     [ "$(su - postgres -c "psql -At --dbname=$database --command='SELECT count(*) FROM orders'")" = 1 ]
 done
 [ "$(stat --format='%a %U %G' /etc/order-service/env)" = '640 root order-service' ]
