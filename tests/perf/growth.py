@@ -109,6 +109,7 @@ def desk(postgres, model, rows):
             "100 old orders that differ": ("/orders?verdict=differs", "Novak"),
             "their export": ("/differences.csv", "Novak"),
             "100 old refunds due": ("/orders?payment=refund_due", "Novak"),
+            "no match: pending": ("/orders?status=accepted", "No order matches"),
             "no match: not checked": ("/orders?verdict=not_checked", "No order matches"),
             "no match: refunded": ("/orders?payment=refunded", "No order matches"),
             "no match: shipped in part": ("/orders?shipping=partly", "No order matches"),
