@@ -137,13 +137,13 @@ impl Db {
         T: Table + QueryId + Send + 'static,
         T::FromClause: Send,
         R: Insertable<T>,
-        InsertStatement<T, R::Values>: QueryFragment<Pg> + ExecuteDsl<SqliteConnection> + Send + 'static,
+        InsertStatement<T, R::Values>: QueryFragment<Pg> + QueryId + ExecuteDsl<SqliteConnection> + Send + 'static,
     {
         let insert = diesel::insert_into(table).values(row);
         match self {
-            Db::Postgres(postgres) => postgres.buffer(Box::new(insert))?,
+            Db::Postgres(postgres) => postgres.buffer(insert)?,
             Db::Citus(postgres) => {
-                postgres.buffer(Box::new(insert))?;
+                postgres.buffer(insert)?;
                 postgres.flush()?;
             }
             Db::Sqlite(conn) => {

@@ -3,6 +3,8 @@
 //! Each round trip costs a new order about a tenth of its time. Inserts whose result nobody needs
 //! are therefore buffered and sent as one statement: `WITH row0 AS (INSERT …) INSERT …`.
 
+use std::any::TypeId;
+
 use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager, TransactionManagerStatus};
 use diesel::dsl::sql;
 use diesel::pg::Pg;
@@ -17,6 +19,8 @@ use super::timeline::Timeline;
 pub struct Postgres {
     connection: PgConnection,
     buffer: Vec<Insert>,
+    /// The query ids of each kind of batch that has one of the [`SLOTS`], in their order.
+    shapes: Vec<Vec<TypeId>>,
     /// The error of an implicit flush. Later statements only report an aborted transaction.
     flush_error: Option<Error>,
     /// Whether the next transaction may run in another server session.
@@ -26,26 +30,37 @@ pub struct Postgres {
 }
 
 /// An insert statement with its values.
-pub(crate) type Insert = Box<dyn QueryFragment<Pg> + Send>;
+struct Insert {
+    statement: Box<dyn QueryFragment<Pg> + Send>,
+    /// Present if the statement's type determines its SQL.
+    query_id: Option<TypeId>,
+}
 
 impl Postgres {
     pub(super) fn new(connection: PgConnection, is_behind_pooler: bool) -> Postgres {
-        Postgres { connection, buffer: Vec::new(), flush_error: None, is_behind_pooler, timeline: None }
+        Postgres {
+            connection,
+            buffer: Vec::new(),
+            shapes: Vec::new(),
+            flush_error: None,
+            is_behind_pooler,
+            timeline: None,
+        }
     }
 
     /// The Diesel connection. Buffered inserts are sent first, so the next statement sees them.
     pub fn connection(&mut self) -> &mut PgConnection {
         if !self.buffer.is_empty() {
-            let batch = InsertBatch(std::mem::take(&mut self.buffer));
-            let error = batch.execute(&mut self.connection).err();
+            let execute = self.slot().map_or(execute::<NO_SLOT> as Execute, |slot| SLOTS[slot]);
+            let error = execute(std::mem::take(&mut self.buffer), &mut self.connection).err();
             self.flush_error = self.flush_error.take().or(error);
         }
         &mut self.connection
     }
 
     /// Buffers an insert. Outside a transaction it is sent at once, since no COMMIT will follow.
-    pub(crate) fn buffer(&mut self, insert: Insert) -> QueryResult<()> {
-        self.buffer.push(insert);
+    pub(crate) fn buffer<T: QueryFragment<Pg> + QueryId + Send + 'static>(&mut self, insert: T) -> QueryResult<()> {
+        self.buffer.push(Insert { statement: Box::new(insert), query_id: T::query_id() });
         if self.is_in_transaction() { Ok(()) } else { self.flush() }
     }
 
@@ -80,6 +95,15 @@ impl Postgres {
         }
     }
 
+    /// The slot of the buffered inserts. A slot is never given to another kind of batch.
+    fn slot(&mut self) -> Option<usize> {
+        let shape: Vec<TypeId> = self.buffer.iter().map(|insert| insert.query_id).collect::<Option<_>>()?;
+        if self.shapes.len() < SLOTS.len() && !self.shapes.contains(&shape) {
+            self.shapes.push(shape.clone());
+        }
+        self.shapes.iter().position(|known| *known == shape)
+    }
+
     fn is_in_transaction(&mut self) -> bool {
         match AnsiTransactionManager::transaction_manager_status_mut(&mut self.connection) {
             TransactionManagerStatus::Valid(status) => status.transaction_depth().is_some(),
@@ -88,28 +112,41 @@ impl Postgres {
     }
 }
 
+/// Diesel finds a prepared statement by its type, or else by rendering its SQL each time, which is a
+/// fifth of the service's work for an order. So a connection's first kinds of batch each get a type.
+const SLOTS: [Execute; 8] =
+    [execute::<0>, execute::<1>, execute::<2>, execute::<3>, execute::<4>, execute::<5>, execute::<6>, execute::<7>];
+
+const NO_SLOT: usize = usize::MAX;
+
+type Execute = fn(Vec<Insert>, &mut PgConnection) -> QueryResult<usize>;
+
+fn execute<const SLOT: usize>(inserts: Vec<Insert>, connection: &mut PgConnection) -> QueryResult<usize> {
+    InsertBatch::<SLOT>(inserts).execute(connection)
+}
+
 /// Several inserts as one statement, prepared once per combination of tables. The inserts do not
 /// see each other's rows; foreign keys are checked at the end of the statement.
-struct InsertBatch(Vec<Insert>);
+struct InsertBatch<const SLOT: usize>(Vec<Insert>);
 
-impl QueryFragment<Pg> for InsertBatch {
+impl<const SLOT: usize> QueryFragment<Pg> for InsertBatch<SLOT> {
     fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Pg>) -> QueryResult<()> {
         let Some((last, others)) = self.0.split_last() else { return Ok(()) };
         for (number, insert) in others.iter().enumerate() {
             out.push_sql(if number == 0 { "WITH row" } else { ", row" });
             out.push_sql(&number.to_string());
             out.push_sql(" AS (");
-            insert.walk_ast(out.reborrow())?;
+            insert.statement.walk_ast(out.reborrow())?;
             out.push_sql(") ");
         }
-        last.walk_ast(out)
+        last.statement.walk_ast(out)
     }
 }
 
-impl QueryId for InsertBatch {
-    type QueryId = ();
+impl<const SLOT: usize> QueryId for InsertBatch<SLOT> {
+    type QueryId = Self;
 
-    const HAS_STATIC_QUERY_ID: bool = false;
+    const HAS_STATIC_QUERY_ID: bool = SLOT != NO_SLOT;
 }
 
-impl RunQueryDsl<PgConnection> for InsertBatch {}
+impl<const SLOT: usize> RunQueryDsl<PgConnection> for InsertBatch<SLOT> {}

@@ -80,7 +80,7 @@ pub fn insert(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, order: &Ord
             let insert = diesel::select((text(tenant_id), unnest(terms), text(order_id)))
                 .insert_into(order_names::table)
                 .into_columns((order_names::tenant_id, order_names::name, order_names::order_id));
-            Ok(postgres.buffer(Box::new(insert))?)
+            Ok(postgres.buffer(insert)?)
         }
         Db::Citus(_) => add(db, tenant_id, terms.into_iter().map(|term| (order_id, term))),
         // There is no round trip to save, and only a statement for one row is prepared once.

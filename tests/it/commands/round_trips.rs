@@ -3,14 +3,15 @@
 
 use std::time::{Duration, Instant};
 
-use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::BigInt;
+use diesel::{ExpressionMethods, RunQueryDsl};
 use model::order::Order;
 use order_service::body::Body;
 use order_service::commands::Command;
 use order_service::commands::create_order::CreateOrder;
-use order_service::db::Db;
+use order_service::db::schema::tenants;
+use order_service::db::{Db, LOCK_WAIT};
 use order_service::idempotency::fingerprint::{Fingerprint, Intent};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
@@ -90,6 +91,18 @@ on_postgres! {
             session_value(&mut db, "(SELECT count(*) FROM pg_prepared_statements)")
         });
         assert_eq!(prepared, [3; 3]);
+    }
+
+    /// There are more kinds of batch here than a connection has slots.
+    async fn each_kind_of_batch_keeps_its_own_statement(world: World) {
+        let mut db = connect(world.database());
+        for (round, size) in (1..=10).chain((1..=10).rev()).enumerate() {
+            let row = |number| tenants::tenant_id.eq(format!("batch-{round}-{number}"));
+            let insert = |db: &mut Db| (0..size).try_for_each(|number| db.insert(tenants::table, row(number)));
+            db.transaction(LOCK_WAIT, insert).expect("the batch is inserted");
+        }
+        assert_eq!(world.count("tenants WHERE tenant_id LIKE 'batch-%'"), 110);
+        assert_eq!(session_value(&mut db, "(SELECT count(*) FROM pg_prepared_statements)"), 10);
     }
 
     /// PostgreSQL caches a generic plan after five executions, here while the tables are nearly
