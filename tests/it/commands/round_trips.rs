@@ -141,7 +141,7 @@ on_both_databases! {
         let select = sent.iter().find(|statement| statement.starts_with("SELECT")).expect("a replay reads");
         let plan = plan(world.database(), select).join("\n");
         for table in ["claims", "operations"] {
-            let keys = [format!("{table}_pkey"), format!("sqlite_autoindex_{table}_1")];
+            let keys = [format!("{table}_pkey"), format!("sqlite_autoindex_{table}_1"), format!("{table} USING PRIMARY KEY")];
             assert!(keys.iter().any(|key| plan.contains(key)), "{plan}");
         }
         assert!(!["Seq Scan", "SCAN"].iter().any(|step| plan.contains(step)), "{plan}");
