@@ -156,9 +156,9 @@ impl Session<'_> {
                 None if record.text("payment_type") != Some("outbound") => return None,
                 None => {
                     let text = record.text("memo").unwrap_or_default();
-                    let named =
+                    let refund =
                         goal.ledger.refunds.iter().find(|entry| memo(&sale.record, &payout_name(entry)) == text);
-                    named.and_then(|entry| entry.id.clone()).map_or(Role::Manual, Role::Payout)
+                    refund.and_then(|entry| entry.id.clone()).map_or(Role::Manual, Role::Payout)
                 }
             };
             let status = match state(record) {
