@@ -16,8 +16,8 @@ const REQUIRED: Fields = &[
     (
         "account.move",
         "amount_total amount_untaxed commercial_partner_id currency_id date fiscal_position_id invoice_date \
-         invoice_line_ids invoice_origin line_ids move_type name narration partner_id payment_state posted_before ref \
-         reversed_entry_id state",
+         invoice_line_ids invoice_origin journal_id line_ids move_type name narration partner_id payment_state \
+         posted_before ref reversed_entry_id sequence_number state",
     ),
     (
         "account.move.line",

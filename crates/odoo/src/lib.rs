@@ -45,6 +45,7 @@ mod lookup;
 mod options;
 mod payment;
 mod period;
+mod posting;
 mod price;
 mod sale;
 mod setup;

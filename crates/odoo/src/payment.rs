@@ -107,7 +107,7 @@ impl Session<'_> {
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }
-        let reply = self.api.call(PAYMENT, "action_post", &json!({"ids": [value::id(&payment, &["id"])]})).await;
+        let reply = self.post_draft(PAYMENT, &json!({"ids": [value::id(&payment, &["id"])]})).await;
         // An earlier request may have posted it, or Odoo may have crashed after committing.
         if matches!(reply, Ok(Reply::Rejected(_)) | Err(Failure::Crashed(_)))
             && self.payment(id, booking).await.map_err(outcome_unknown)?.is_some_and(|now| state(&now) != "draft")

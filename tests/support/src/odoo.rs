@@ -249,7 +249,7 @@ impl Odoo {
                 Ok(Value::Null)
             }
             "read" | "web_read" if self.replica.is_some() => Ok(json!([self.replica])),
-            "write" if model == "stock.picking" => Ok(json!(true)),
+            "write" if matches!(model, "account.move" | "stock.picking") => Ok(json!(true)),
             "read" | "web_read" => Ok(self.order(sent).map_or(json!([]), |order| json!([order]))),
             "action_confirm" | "action_cancel" => self.press(method, sent),
             "message_post" => {
@@ -311,6 +311,8 @@ impl Odoo {
             ("ref", any) => any.as_array().is_some_and(|any| any.contains(&row["sent"][0]["ref"])),
             ("invoice_origin", name) => row["sent"][0]["invoice_origin"] == *name,
             ("taxes_id", Value::Array(taxes)) => taxes.contains(&json!(14)),
+            ("posted_before", wanted) => row["posted_before"] == *wanted,
+            ("state", wanted) if wanted == "posted" => row["state"] == *wanted,
             ("res_id", id) => row["res_id"] == *id,
             ("memo", start) => text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%')),
             ("body", part) => text(&row["body"]).contains(text(part)),

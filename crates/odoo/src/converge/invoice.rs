@@ -103,7 +103,7 @@ impl Session<'_> {
         let is_locked = self.note_locked_period(sale_id, Journal::Sales, noun, day).await?;
         // A draft without a date gets today's, in this time zone.
         let post = json!({"ids": [draft.id], "context": {"tz": self.options.sales.zone().name()}});
-        accepted(self.api.call(DOCUMENT, "action_post", &post).await?, &format!("post the {noun}"))?;
+        accepted(self.post_draft(DOCUMENT, &post).await?, &format!("post the {noun}"))?;
         draft.status = Status::Posted;
         Ok(is_locked)
     }

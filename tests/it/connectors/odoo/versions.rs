@@ -1,7 +1,7 @@
 //! Other versions than 19: JSON-RPC against responses recorded from 17 and 18, and what is known of
 //! 20. The translation of fields is tested in the crate, with the same recordings.
 
-use order_service::connectors::{Failure, Gateway};
+use order_service::connectors::{Failure, Gateway, MessageType};
 use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
@@ -9,7 +9,7 @@ use crate::connectors::sales::{self, name_of, small};
 use support::erp::{Request, http_response};
 use support::odoo::{FakeOdoo, Odoo};
 use support::relay::SECRET;
-use support::scripted::{Behaviour, Scripted};
+use support::scripted::{Action, Behaviour, Scripted};
 
 const ODOO_17: &str = include_str!("../../../payloads/odoo/17.json");
 const ODOO_18: &str = include_str!("../../../payloads/odoo/18.json");
@@ -120,4 +120,20 @@ async fn odoo_20_gets_a_warning_and_sells_by_weight() {
     let order = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "COFFEE", "qty": 250, "unit": "GRM"}]});
     gateway.send(&created(&order)).await.expect("it is created");
     assert_eq!(orders(&odoo)[0]["sent"][1][0]["order_line/product_uom_qty"], "0.25");
+}
+
+#[actix_web::test]
+async fn a_draft_whose_number_is_taken_is_posted_with_the_next() {
+    for (state_of_other, is_taken) in [("posted", true), ("draft", false)] {
+        let odoo = FakeOdoo::start();
+        let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","journals":{"card":6}}"#));
+        gateway.send(&created(&small(1))).await.expect("it is sold");
+        let own = json!({"id": 1, "name": "PBNK1/2026/00001", "state": "draft", "posted_before": false});
+        let other = json!({"id": 2, "name": own["name"], "state": state_of_other});
+        odoo.with(|odoo| odoo.credit_notes = vec![own, other]);
+        odoo.script("account.payment/action_post", &[Action::Reject]);
+        let paid = json!({"paymentId": "pay_1", "amount": "5", "currency": "EUR", "method": "card"});
+        let sent = gateway.send(&sales::delivery(MessageType::PaymentReceived, "web/1", &paid)).await;
+        assert_eq!((sent.is_ok(), odoo.requests("account.move/write")), (is_taken, usize::from(is_taken)), "{sent:?}");
+    }
 }
