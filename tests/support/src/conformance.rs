@@ -112,7 +112,8 @@ pub async fn check_mappings(gateways: &Gateways, connection: &Connection, trial:
     let gateway = gateways.open(&Connection { mappings, ..connection.clone() }).expect(trial.kind);
     gateway.send(&order).await.expect(trial.kind);
     let page = gateway.link(&reference).await.expect(trial.kind).expect("the order has a page");
-    assert!(page.as_str().contains("/sale."), "{page}");
+    // Odoo 17 names the model in a parameter.
+    assert!(["/sale.", "&model=sale."].iter().any(|model| page.as_str().contains(model)), "{page}");
 }
 
 /// If the ERP can list orders, each of ours appears exactly once across the pages.
