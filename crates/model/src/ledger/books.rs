@@ -59,8 +59,10 @@ impl Books {
     }
 
     /// How far rounding can move the net sale: the ERP rounds each document, and its tax, on its own.
+    /// Beside other documents, the one still to be made counts too: its total is an estimate from rounded lines.
     #[must_use]
     pub fn tolerance(&self, minor_digits: u32) -> Decimal {
-        Decimal::new(2, minor_digits) * Decimal::from(self.documents.len())
+        let has_estimate = !self.documents.is_empty() && !self.to_invoice.is_zero();
+        Decimal::new(2, minor_digits) * Decimal::from(self.documents.len() + usize::from(has_estimate))
     }
 }

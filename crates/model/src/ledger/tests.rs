@@ -229,6 +229,18 @@ fn rounding_and_a_missing_invoice_are_no_difference_but_a_lasting_reversal_is() 
 }
 
 #[test]
+fn the_invoice_that_is_to_follow_a_credit_note_is_rounded_too() {
+    let ledger = play("pay 100").unwrap();
+    for (to_invoice, expected) in [("130.03", ""), ("130.05", "net_sale 0.05")] {
+        let books = Some(parse(&format!(
+            r#"{{"total":100,"toInvoice":{to_invoice},"reversed":0,"documents":[
+            {{"kind":"credit_note","posted":false,"total":30}}]}}"#
+        )));
+        assert_eq!(gaps(&ledger.compare(&ErpSale { books, ..ErpSale::default() })), expected);
+    }
+}
+
+#[test]
 fn deleting_a_cancelled_sale_does_not_settle_its_invoice() {
     let ledger = play("cancel").unwrap();
     assert_eq!(gaps(&ledger.compare_without_sale(None)), "");
