@@ -224,6 +224,9 @@ on_both_databases! {
         orders_by_hand(world.database(), 50_000);
         // The connection of the first order was idle for too long.
         let shop = world.shop();
+        assert_eq!(found_in(&shop, &[("status", "rejected")]).await, [old.as_str()], "a rare status has an index");
+        world.database().execute("UPDATE orders SET status = 'cancelled' WHERE status = 'accepted'");
+        let shop = world.shop();
         let first = shop.get("/v1/orders?status=rejected").await.expect(200).json();
         assert_eq!(first["orders"], json!([]));
         let rest = [("status", "rejected"), ("cursor", first["nextCursor"].as_str().expect("there is more"))];
