@@ -137,7 +137,8 @@ on_both_databases! {
             let of_this_kind: Vec<_> = plans.iter().filter(|(sql, _)| plain(sql).starts_with(start)).collect();
             assert!(!of_this_kind.is_empty(), "{start} is among\n{statements:#?}");
             for (sql, plan) in of_this_kind {
-                assert!(plan.contains(index) && plan.to_lowercase().contains("index"), "{sql}\n{plan}");
+                let has_index = plan.to_lowercase().contains("index") || plan.contains("USING PRIMARY KEY");
+                assert!(plan.contains(index) && has_index, "{sql}\n{plan}");
             }
         }
     }
