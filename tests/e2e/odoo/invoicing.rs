@@ -232,6 +232,16 @@ on_postgres! {
         tenant.press("account.move", "action_post");
         tenant.submit::<AmendOrder>(&order_id, &fixture::named("second", order(ON_ORDER, 4))).await;
         firm.pay(&order_id, "11.90").await;
+        tenant.relay.drain(&world).await;
+        // The two sales are settled concurrently. Here the second comes first, and pays more than its share.
+        let items = tenant.odoo.lines(
+            "id",
+            "account_move_line WHERE account_id IN (SELECT id FROM account_account WHERE account_type = 'asset_receivable') \
+             AND (debit > 0 OR ref LIKE (SELECT max(name) FROM sale_order) || ' %')",
+        );
+        let items: Vec<i64> = items.iter().map(|id| id.parse().expect("an id")).collect();
+        assert_eq!(items.len(), 3);
+        tenant.odoo.staff("account.move.line/reconcile", &json!({"ids": items}));
         firm.settle().await;
         firm.ship("second", 4).await;
         assert_eq!(invoices(), ["83.30 posted", "11.90 posted"]);

@@ -52,8 +52,13 @@ impl Session<'_> {
     async fn match_receivables(&self, goal: &Goal<'_>, sale: &Sale) -> Result<(), Failure> {
         let payments = self.read_payments(goal, sale).await?;
         let outflows: Vec<i64> = payments.iter().filter_map(|payment| payment.item).collect();
+        // A collective invoice can take more than its share from this sale's payments. The same amount
+        // is then left of another sale's.
+        let collective: Vec<i64> = sale.books.counted().filter(|one| one.is_collective).map(|one| one.id).collect();
         let domain = json!([
             "|",
+            "|",
+            ["matched_debit_ids.debit_move_id.move_id", "in", collective],
             ["move_id", "in", journal_entries(sale, &payments)],
             ["id", "in", outflows],
             ["parent_state", "=", "posted"],
