@@ -108,53 +108,53 @@ pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> R
     );
     let bytes = bytes.bind::<Text, _>(tenant_id).sql(") END");
     let mut found: Vec<(OrderId, db::Timestamp, i64)> = on_db!(db, conn => {
-            let mut rows = orders::table
-                .filter(orders::tenant_id.eq(tenant_id))
-                .select((orders::order_id, orders::created_at, bytes))
-                .into_boxed();
-            after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
-            up_to_cursor!(rows, &end, (orders::created_at, orders::order_id));
-            for ids in [&filter.ids, &of_shop, &changed, &exceptions].into_iter().flatten() {
-                rows = rows.filter(orders::order_id.eq_any(ids));
-            }
-            if let Some(status) = filter.status {
-                // `|| ''` hides the column from PostgreSQL's statistics. Another tenant's rejected
-                // orders can skew them and cause a full table scan.
-                let is_common = matches!(status, Status::Accepted | Status::Confirmed);
-    let column = if is_common { "orders.status = " } else { "orders.status || '' = " };
-                rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str()));
-                rows = rows.filter(sql::<Bool>(partial_index_predicate(status)));
-            }
-            if let Some(payment) = filter.payment {
-                rows = rows.filter(orders::payment_status.eq(payment.as_str()));
-            }
-            if let Some(fulfilment) = filter.fulfilment {
-                rows = rows.filter(orders::fulfilment.eq(fulfilment.as_str()));
-            }
-            if let Some(verdict) = verdict {
-                let stored = sql::<Bool>(
-                    "coalesce((SELECT verdict FROM order_checks WHERE order_checks.order_id = orders.order_id \
-                     AND order_checks.tenant_id = ",
-                );
-                rows = rows.filter(stored.bind::<Text, _>(tenant_id).sql("), 'not_checked') = ").bind::<Text, _>(verdict));
-            }
-            if let Some(channel) = &filter.channel {
-                rows = rows.filter(orders::channel.eq(channel));
-            }
-            if let Some(customer_id) = &filter.customer_id {
-                rows = rows.filter(orders::customer_id.eq(customer_id));
-            }
-            if let Some(from) = filter.from {
-                rows = rows.filter(orders::created_at.ge(from));
-            }
-            if let Some(to) = filter.to {
-                rows = rows.filter(orders::created_at.lt(to));
-            }
-            if let Some(since) = filter.changed_since {
-                rows = rows.filter(sql::<Bool>(CHANGED)).filter(orders::updated_at.ge(since));
-            }
-            Unprepared(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
-        })?;
+        let mut rows = orders::table
+            .filter(orders::tenant_id.eq(tenant_id))
+            .select((orders::order_id, orders::created_at, bytes))
+            .into_boxed();
+        after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
+        up_to_cursor!(rows, &end, (orders::created_at, orders::order_id));
+        for ids in [&filter.ids, &of_shop, &changed, &exceptions].into_iter().flatten() {
+            rows = rows.filter(orders::order_id.eq_any(ids));
+        }
+        if let Some(status) = filter.status {
+            // `|| ''` hides the column from PostgreSQL's statistics. Another tenant's rejected
+            // orders can skew them and cause a full table scan.
+            let is_common = matches!(status, Status::Accepted | Status::Confirmed);
+            let column = if is_common { "orders.status = " } else { "orders.status || '' = " };
+            rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str()));
+            rows = rows.filter(sql::<Bool>(partial_index_predicate(status)));
+        }
+        if let Some(payment) = filter.payment {
+            rows = rows.filter(orders::payment_status.eq(payment.as_str()));
+        }
+        if let Some(fulfilment) = filter.fulfilment {
+            rows = rows.filter(orders::fulfilment.eq(fulfilment.as_str()));
+        }
+        if let Some(verdict) = verdict {
+            let stored = sql::<Bool>(
+                "coalesce((SELECT verdict FROM order_checks WHERE order_checks.order_id = orders.order_id \
+                 AND order_checks.tenant_id = ",
+            );
+            rows = rows.filter(stored.bind::<Text, _>(tenant_id).sql("), 'not_checked') = ").bind::<Text, _>(verdict));
+        }
+        if let Some(channel) = &filter.channel {
+            rows = rows.filter(orders::channel.eq(channel));
+        }
+        if let Some(customer_id) = &filter.customer_id {
+            rows = rows.filter(orders::customer_id.eq(customer_id));
+        }
+        if let Some(from) = filter.from {
+            rows = rows.filter(orders::created_at.ge(from));
+        }
+        if let Some(to) = filter.to {
+            rows = rows.filter(orders::created_at.lt(to));
+        }
+        if let Some(since) = filter.changed_since {
+            rows = rows.filter(sql::<Bool>(CHANGED)).filter(orders::updated_at.ge(since));
+        }
+        Unprepared(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
+    })?;
     let mut bytes = 0;
     let fits = |(_, _, length): &&(OrderId, db::Timestamp, i64)| {
         let is_first = bytes == 0;
