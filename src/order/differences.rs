@@ -207,6 +207,8 @@ pub enum Advice {
     UndoChange,
     /// A payment was changed in the ERP.
     RestorePayment,
+    /// The ERP has paid out money that the shop does not know.
+    CancelOrMatchPayout,
     /// The invoice's customer has changed since the payment.
     MovePayment,
 }
@@ -224,6 +226,7 @@ pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger)
         D::Shortfall => Advice::ShipOrStrike,
         D::Excess => Advice::TakeBackOrAdd,
         D::NetSale => advice_on_net_sale(difference.gap(), comparison.books.as_ref()?, ledger),
+        D::Payment if difference.shop == Some(Decimal::ZERO) => Advice::CancelOrMatchPayout,
         D::Payment => Advice::RestorePayment,
         D::Payer => Advice::MovePayment,
     })
@@ -302,6 +305,10 @@ impl Advice {
             Advice::RestorePayment => {
                 "If the money is booked in another way, accept the difference. Otherwise correct that payment in the \
                  ERP, or enter it if it is gone. Its memo must be the sale's number and the payment's reference."
+            }
+            Advice::CancelOrMatchPayout => {
+                "The refunds of this order are booked as paid out without it. If it repeats one, cancel it. If not, \
+                 match it with the order that it belongs to, or accept the difference."
             }
             Advice::MovePayment => {
                 "In the ERP, cancel the payment, and enter it again for the invoice's customer with the same memo."

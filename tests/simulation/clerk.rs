@@ -122,7 +122,9 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
             sale.reverse_postings();
         }
         Advice::InvoiceAgainOrRefund => unreachable!("its staff link no credit note to the sale's lines"),
-        Advice::RestorePayment | Advice::MovePayment => unreachable!("this ERP books no payments"),
+        Advice::RestorePayment | Advice::CancelOrMatchPayout | Advice::MovePayment => {
+            unreachable!("this ERP books no payments")
+        }
     }
 }
 

@@ -1,5 +1,5 @@
 //! Polling for sales orders whose state, deliveries or books have changed. The number of requests
-//! for a page does not depend on what its sales contain.
+//! for a page does not grow with what its sales contain.
 
 use std::collections::BTreeSet;
 
@@ -143,12 +143,17 @@ impl Session<'_> {
             invoiced_on_release: invoicing.on_release(&books),
             books: Some(books),
             payments: details.payments.as_ref().map(|all| all.of(sale, self.tenant, invoicing.customer())),
+            other_payouts: details
+                .payments
+                .as_ref()
+                .map(|all| all.unassigned_beside(sale, self.tenant))
+                .unwrap_or_default(),
             parcels: transfers.parcels,
         }
     }
 
     /// Reads records with those that they link to, in one transaction, oldest first.
-    async fn read_nested(
+    pub(super) async fn read_nested(
         &self,
         model: &str,
         domain: &Value,

@@ -31,8 +31,9 @@ mod snapshot;
 mod stop;
 mod warning;
 
-pub(super) use books::{DOCUMENT, number_of, share};
+pub(super) use books::{DOCUMENT, JOURNAL_ITEM, number_of, share};
 pub(super) use credit_notes::of_credit_note;
+pub(super) use outflows::{RECEIVABLE, has_number, outflow_domain};
 use snapshot::Sale;
 pub(super) use snapshot::{Price, figure, id_list, is_open};
 pub(super) use warning::Warning;

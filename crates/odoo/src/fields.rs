@@ -21,12 +21,15 @@ const REQUIRED: Fields = &[
     ),
     (
         "account.move.line",
-        "account_id account_type amount_currency amount_residual amount_residual_currency credit currency_id debit \
-         discount display_type journal_id matched_credit_ids move_id name parent_state partner_id payment_id \
-         price_total price_unit product_id quantity reconciled ref sale_line_ids statement_line_id tax_ids",
+        "account_id account_type amount_currency amount_residual amount_residual_currency credit currency_id date \
+         debit discount display_type journal_id matched_credit_ids move_id move_name name parent_state partner_id \
+         payment_id price_total price_unit product_id quantity reconciled ref sale_line_ids statement_line_id tax_ids",
     ),
     ("account.partial.reconcile", "credit_amount_currency credit_move_id debit_move_id"),
-    ("account.payment", "amount currency_id date journal_id memo move_id partner_id partner_type payment_type state"),
+    (
+        "account.payment",
+        "amount currency_id date journal_id memo move_id name partner_id partner_type payment_type state",
+    ),
     ("account.tax", "amount amount_type name price_include type_tax_use"),
     ("mail.message", "body message_type model res_id subtype_id"),
     ("product.pricelist", "currency_id name"),

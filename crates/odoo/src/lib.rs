@@ -51,6 +51,7 @@ mod sale;
 mod setup;
 mod stock;
 mod transient;
+mod unassigned;
 mod version;
 
 use api::{Api, Reply, Row, Shared};

@@ -1,6 +1,7 @@
 //! Payments. With a journal, a payment is posted, and its external id makes that idempotent.
 //! Otherwise it becomes a note on the order. Notes are not unique, so they are looked up first.
 
+use chrono::NaiveDate;
 use connector::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, possible_duplicate};
 use connector::erp::{Outgoing, text, value};
 use connector::{Failure, Receipt};
@@ -13,6 +14,9 @@ use super::period::Journal;
 use super::{SALE, Session, gone, html, is_transient, linked_id, not_visible, state};
 
 pub(super) const PAYMENT: &str = "account.payment";
+
+/// The states of a payment that has booked nothing.
+pub(super) const NOT_POSTED: [&str; 3] = ["draft", "canceled", "rejected"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {
@@ -154,6 +158,11 @@ impl Session<'_> {
 #[expect(clippy::needless_pass_by_value, reason = "it is for `map_err`")]
 fn outcome_unknown(failure: Failure) -> Failure {
     Failure::Unknown(failure.to_string())
+}
+
+/// The `date` of a payment or a journal item.
+pub(super) fn booking_day(record: &Json) -> Option<NaiveDate> {
+    record.text("date")?.parse().ok()
 }
 
 pub(super) fn memo(sale: &Json, payment: &str) -> String {

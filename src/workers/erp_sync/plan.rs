@@ -136,6 +136,14 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
             same_customer: booked.is_none_or(|booked| booked.same_customer),
         })
     };
+    let is_compared = |name: &String| facts.payments.iter().any(|ours| ours.name == *name);
+    let other_payouts = sale.other_payouts.iter().filter(|payout| !payout.name.as_ref().is_some_and(is_compared));
+    let other_payouts = other_payouts.map(|payout| ComparedPayment {
+        name: payout.number.clone(),
+        shop: Decimal::ZERO,
+        erp: payout.amount,
+        same_customer: true,
+    });
     // The goods of an order that is refunded in full are held for good.
     let is_called_off = facts.ledger.stop() == Some(Stop::Refunded);
     let never_invoiced = if is_called_off { sale.invoiced_on_release } else { Decimal::ZERO };
@@ -148,7 +156,7 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
         lines: lines.iter().filter(|line| !is_service(line)).map(goods).collect(),
         other_lines: others.filter(|(_, goods)| !goods.shipped.is_zero() || goods.open > Some(Decimal::ZERO)).collect(),
         books: sale.books.clone().map(|books| Books { to_invoice: books.to_invoice - never_invoiced, ..books }),
-        payments: facts.payments.iter().filter_map(payment).collect(),
+        payments: facts.payments.iter().filter_map(payment).chain(other_payouts).collect(),
     }
 }
 

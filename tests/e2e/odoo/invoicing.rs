@@ -165,7 +165,7 @@ on_postgres! {
         let odoo = &tenant.odoo;
         firm.connect(&["--invoice", "paid", "--pay-out-refunds"]);
         let order_id = firm.sell("1045", ON_ORDER).await;
-        let customer = odoo.id("res_partner WHERE id IN (SELECT partner_id FROM account_payment)");
+        let customer = firm.customer();
         let used = "id IN (SELECT account_id FROM account_move_line)";
         let receivable = odoo.id(&format!("account_account WHERE account_type = 'asset_receivable' AND {used}"));
         let debit = json!({"account_id": receivable, "partner_id": customer, "debit": 5});
@@ -194,6 +194,60 @@ on_postgres! {
         firm.expect("41.65 matched, -5.00 matched, -2.00 matched, -3.00 open | 41.65, -2.00", &[]);
     }
 
+    async fn unassigned_money_stops_a_payout_and_is_reported_beside_one(world: World) {
+        let firm = Firm::open(&world);
+        let tenant = &firm.tenant;
+        let odoo = &tenant.odoo;
+        firm.connect(&["--invoice", "paid", "--pay-out-refunds"]);
+        firm.sell("earlier", ON_ORDER).await;
+        let order_id = firm.sell("1045", ON_ORDER).await;
+        let sales = odoo.lines("name", "sale_order");
+        firm.pay_out_by_hand(5, &format!("Goodwill for {}", sales[0]));
+        firm.pay_out_by_hand(5, "Sorry");
+        firm.refund(&order_id, "1", "5.00", 0).await;
+        firm.settle().await;
+        firm.expect("41.65 matched, -5.00 open | 41.65", &["order.settled"]);
+        let number = &odoo.lines("name", "account_move WHERE ref = 'Sorry'")[0];
+        assert!(firm.failures().contains(&format!("because {number} may be")), "{}", firm.failures());
+
+        firm.match_receivables("ref = 'Sorry' OR credit = 5");
+        firm.refund(&order_id, "2", "2.00", 0).await;
+        firm.settle().await;
+        let books = "41.65 matched, -5.00 matched, -2.00 matched | 41.65, -2.00";
+        firm.expect(books, &[]);
+
+        // Staff book the second refund again, in each of their ways, and take that back.
+        let is_reported_until = async |model: &str, button: &str| {
+            firm.settle().await;
+            firm.expect(books, &["payment_differs"]);
+            tenant.press(model, button);
+            firm.settle().await;
+            firm.expect(books, &[]);
+        };
+        firm.pay_out_by_hand(2, &format!("Refund of {}", sales[1]));
+        is_reported_until("account.payment", "action_draft").await;
+
+        let debit = json!({"account_id": odoo.id("account_account WHERE account_type = 'income'"), "debit": 2});
+        let credit = json!({"account_id": odoo.id("account_account WHERE account_type = 'asset_cash'"), "credit": 2});
+        tenant.create("account.move", &json!({"line_ids": [[0, 0, debit], [0, 0, credit]]}));
+        tenant.press("account.move", "action_post");
+        is_reported_until("account.move", "button_draft").await;
+
+        let rows = json!([[0, 0, {"name": "Refund", "price_unit": 3, "tax_ids": []}]]);
+        tenant.create("account.move", &json!({"move_type": "out_refund", "partner_id": firm.customer(), "invoice_line_ids": rows}));
+        tenant.press("account.move", "action_post");
+        firm.pay_out_by_hand(3, "Credit note");
+        firm.match_receivables("debit = 3 OR credit = 3");
+        is_reported_until("account.payment", "action_draft").await;
+
+        // Only Enterprise posts a payment without a journal entry.
+        if Odoo::version() >= 18 {
+            let id = tenant.create("account.payment", &json!({"payment_type": "outbound", "partner_id": firm.customer(), "amount": 2}));
+            odoo.database.execute(&format!("UPDATE public.account_payment SET state = 'in_process' WHERE id = {id}"));
+            is_reported_until("account.payment", "action_draft").await;
+        }
+    }
+
     async fn a_refund_beyond_the_booked_payments_is_an_issue_until_staff_book_it(world: World) {
         let firm = Firm::open(&world);
         let tenant = &firm.tenant;
@@ -209,9 +263,7 @@ on_postgres! {
         firm.expect("-5.00 draft, -3.00 draft | 5.00, -5.00", &["order.settled"]);
 
         let memo = format!("{} refund 2", tenant.odoo.lines("name", "sale_order")[0]);
-        let customer = tenant.odoo.id("res_partner WHERE id IN (SELECT partner_id FROM account_payment)");
-        tenant.create("account.payment", &json!({"payment_type": "outbound", "partner_id": customer, "amount": 3, "memo": memo}));
-        tenant.press("account.payment", "action_post");
+        firm.pay_out_by_hand(3, &memo);
         firm.settle().await;
         firm.expect("-5.00 draft, -3.00 draft | 5.00, -5.00, -3.00", &[]);
     }
@@ -234,14 +286,7 @@ on_postgres! {
         firm.pay(&order_id, "11.90").await;
         tenant.relay.drain(&world).await;
         // The two sales are settled concurrently. Here the second comes first, and pays more than its share.
-        let items = tenant.odoo.lines(
-            "id",
-            "account_move_line WHERE account_id IN (SELECT id FROM account_account WHERE account_type = 'asset_receivable') \
-             AND (debit > 0 OR ref LIKE (SELECT max(name) FROM sale_order) || ' %')",
-        );
-        let items: Vec<i64> = items.iter().map(|id| id.parse().expect("an id")).collect();
-        assert_eq!(items.len(), 3);
-        tenant.odoo.staff("account.move.line/reconcile", &json!({"ids": items}));
+        assert_eq!(firm.match_receivables("debit > 0 OR ref LIKE (SELECT max(name) FROM sale_order) || ' %'"), 3);
         firm.settle().await;
         firm.ship("second", 4).await;
         assert_eq!(invoices(), ["83.30 posted", "11.90 posted"]);

@@ -62,6 +62,8 @@ pub struct ChangedSale {
     pub invoiced_on_release: Decimal,
     /// The payments that the service has booked for it. `None` if they cannot be read.
     pub payments: Option<Vec<BookedPayment>>,
+    /// What may repeat a payout that the service has booked for it.
+    pub other_payouts: Vec<OtherPayout>,
 }
 
 /// A payment that the service has booked, as the ERP has it now.
@@ -73,6 +75,17 @@ pub struct BookedPayment {
     pub amount: Decimal,
     /// Whether it belongs to the customer who gets the invoice.
     pub same_customer: bool,
+}
+
+/// Money that staff have paid to a customer, and have matched with no order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OtherPayout {
+    /// Its number in the ERP.
+    pub number: String,
+    /// The name of the [`BookedPayment`] that includes it, if staff have given it such a memo.
+    pub name: Option<String>,
+    /// The unmatched amount, in the booking's currency.
+    pub amount: Decimal,
 }
 
 /// A line of a sale.

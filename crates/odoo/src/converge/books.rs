@@ -20,7 +20,7 @@ use crate::{SALE_LINE, Session, linked_id, state};
 /// The model of invoices and credit notes.
 pub(crate) const DOCUMENT: &str = "account.move";
 
-pub(super) const JOURNAL_ITEM: &str = "account.move.line";
+pub(crate) const JOURNAL_ITEM: &str = "account.move.line";
 
 const FIELDS: &[&str] = &[
     "name",

@@ -4,14 +4,14 @@ use connector::Failure;
 use connector::erp::value;
 use model::json::Json;
 use rust_decimal::Decimal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::books::JOURNAL_ITEM;
 use super::snapshot::{Sale, figure};
 use crate::lookup::ids;
 use crate::{Session, linked_id};
 
-const RECEIVABLE: &str = "asset_receivable";
+pub(crate) const RECEIVABLE: &str = "asset_receivable";
 
 /// The types of bank, card and clearing accounts. A write-off credits none of them.
 const MONEY_ACCOUNTS: [&str; 4] = ["asset_cash", "asset_current", "liability_credit_card", "liability_current"];
@@ -32,13 +32,8 @@ impl Session<'_> {
     /// The outflows that name the sale or its order, or are matched with one of its journal `entries`.
     pub(super) async fn read_outflows(&self, sale: &Sale, entries: &[i64]) -> Result<Vec<Outflow>, Failure> {
         let order_number = sale.record.text("client_order_ref").unwrap_or(sale.name());
-        let domain = json!([
-            ["parent_state", "=", "posted"],
-            ["move_id.move_type", "=", "entry"],
-            ["move_id.reversed_entry_id", "=", false],
+        let is_of_sale = json!([
             ["payment_id", "=", false],
-            ["debit", ">", 0],
-            ["move_id.line_ids", "any", [["credit", ">", 0], ["account_id.account_type", "in", MONEY_ACCOUNTS]]],
             "|",
             ["account_id.account_type", "=", RECEIVABLE],
             "&",
@@ -59,6 +54,7 @@ impl Session<'_> {
             ["name", "like", order_number],
             ["ref", "like", order_number],
         ]);
+        let domain = outflow_domain().iter().chain(is_of_sale.as_array().into_iter().flatten()).cloned().collect();
         let items = self.api.search(JOURNAL_ITEM, domain, FIELDS).await?;
         if items.is_empty() {
             return Ok(Vec::new());
@@ -84,8 +80,19 @@ impl Session<'_> {
     }
 }
 
+/// Selects the journal items that take money out of a bank, card or clearing account.
+pub(crate) fn outflow_domain() -> [Value; 5] {
+    [
+        json!(["parent_state", "=", "posted"]),
+        json!(["move_id.move_type", "=", "entry"]),
+        json!(["move_id.reversed_entry_id", "=", false]),
+        json!(["debit", ">", 0]),
+        json!(["move_id.line_ids", "any", [["credit", ">", 0], ["account_id.account_type", "in", MONEY_ACCOUNTS]]]),
+    ]
+}
+
 /// Whether a text has this number, and not just a longer one.
-fn has_number(text: &str, number: &str) -> bool {
+pub(crate) fn has_number(text: &str, number: &str) -> bool {
     text.match_indices(number).any(|(start, _)| {
         !text[..start].ends_with(char::is_alphanumeric)
             && !text[start + number.len()..].starts_with(char::is_alphanumeric)

@@ -1,6 +1,7 @@
 //! Books refunds as outgoing payments, each against a payment that we have booked. External ids make
 //! that idempotent.
 
+use chrono::NaiveDate;
 use connector::Failure;
 use connector::erp::payment::Booking;
 use connector::erp::value;
@@ -14,11 +15,12 @@ use super::snapshot::{Sale, figure};
 use super::{Goal, Problems};
 use crate::external_id::ExternalId;
 use crate::lookup::ids;
-use crate::payment::{Direction, PAYMENT, memo};
+use crate::payment::{Direction, PAYMENT, booking_day, memo};
 use crate::period::Journal;
+use crate::unassigned::SalePayout;
 use crate::{Session, linked_id, state};
 
-const FIELDS: &[&str] = &["state", "payment_type", "amount", "journal_id", "partner_id", "move_id", "memo"];
+const FIELDS: &[&str] = &["state", "payment_type", "amount", "journal_id", "partner_id", "move_id", "memo", "date"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Role {
@@ -40,6 +42,9 @@ enum Status {
 
 /// A payment of a sale, in either direction.
 pub(super) struct Payment {
+    /// `None` for an [`Outflow`].
+    id: Option<i64>,
+    day: Option<NaiveDate>,
     role: Role,
     status: Status,
     amount: Decimal,
@@ -85,17 +90,51 @@ impl Session<'_> {
                 memo(&sale.record, &payout_name(refund)),
             ));
         }
-        for Payout { refund, against, amount } in plan.payouts {
+        for payout in plan.payouts {
+            let Payout { refund, against, amount } = payout;
+            let name = payout_name(refund);
+            let duplicates = self.possible_duplicates(&payout, sale, &payments).await?;
+            if !duplicates.is_empty() {
+                problems.add(format!(
+                    "{amount:.digits$} {} of a refund are not booked as paid out, because {} may be that money; match \
+                     it with the order that it belongs to, and retry; if it belongs to none, book an outgoing payment \
+                     with the memo '{}'",
+                    goal.order.currency,
+                    duplicates.join(" or "),
+                    memo(&sale.record, &name),
+                ));
+                continue;
+            }
             let refund_id = refund.id.as_deref().unwrap_or_default();
             let journal = against.journal;
             let id =
                 ExternalId::of(&[self.tenant, "payout", &goal.delivery.reference, refund_id, &journal.to_string()]);
-            let name = payout_name(refund);
             let booking = Booking { journal, name, amount, day: self.refund_day(goal, sale, refund) };
             is_locked |= self.note_locked_period(sale.id, Journal::Payments, "payout", booking.day).await?;
             self.book(&sale.record, against.partner, Direction::Outbound, &id, &booking).await?;
         }
         Ok(is_locked)
+    }
+
+    /// The numbers of the bookings that may be this payout, and that are not among the sale's `payments`.
+    async fn possible_duplicates(
+        &self,
+        payout: &Payout<'_>,
+        sale: &Sale,
+        payments: &[Payment],
+    ) -> Result<Vec<String>, Failure> {
+        let paid_on = payments.iter().filter_map(|payment| payment.day).min();
+        // The payer can be one contact of a company.
+        let payer = json!([["id", "=", payout.against.partner], ["active", "in", [true, false]]]);
+        let payer = self.api.search("res.partner", payer, &["commercial_partner_id"]).await?;
+        let customer = payer.first().and_then(|payer| linked_id(payer, "commercial_partner_id"));
+        let payout = SalePayout { sale: sale.name(), customer, amount: payout.amount, paid_on };
+        let mut unassigned = self.unassigned_payouts(&[payout]).await?;
+        unassigned.retain(|found| match found.payment {
+            Some(id) => payments.iter().all(|known| known.id != Some(id)),
+            None => payments.iter().all(|known| known.item != found.item),
+        });
+        Ok(unassigned.into_iter().map(|found| found.number).collect())
     }
 
     /// Reports the payout of a deleted refund, unless another refund has taken its place.
@@ -115,10 +154,10 @@ impl Session<'_> {
         let surplus = own.min(posted(&payments, |payment| payment.role != Role::Received) - refunded);
         if surplus > Decimal::ZERO {
             problems.add(format!(
-                "{surplus:.digits$} {} of the deleted refund are booked as paid out; if the customer has not got them, cancel that payment \
-                 in the ERP, otherwise enter the refund in the shop again; then retry",
+                "{surplus:.digits$} {} of the deleted refund are booked as paid out; if the customer has not got them, \
+                 cancel that payment in the ERP, otherwise enter the refund in the shop again; then retry",
                 goal.order.currency,
- digits = goal.order.minor_digits() as usize
+                digits = goal.order.minor_digits() as usize
             ));
         }
         Ok(())
@@ -167,6 +206,8 @@ impl Session<'_> {
                 _ => Status::Posted,
             };
             Some(Payment {
+                id: Some(id),
+                day: booking_day(record),
                 role,
                 status,
                 amount: figure(record, "amount"),
@@ -201,6 +242,8 @@ fn add_outflows(payments: &mut Vec<Payment>, mut outflows: Vec<Outflow>) {
         }
     }
     payments.extend(outflows.into_iter().map(|Outflow { item, journal, amount, .. }| Payment {
+        id: None,
+        day: None,
         role: Role::Manual,
         status: Status::Posted,
         amount,
@@ -281,7 +324,17 @@ mod tests {
     }
 
     fn payment(role: Role, amount: i64, journal: i64) -> Payment {
-        Payment { role, status: Status::Posted, amount: amount.into(), journal, partner: None, entry: None, item: None }
+        Payment {
+            id: None,
+            day: None,
+            role,
+            status: Status::Posted,
+            amount: amount.into(),
+            journal,
+            partner: None,
+            entry: None,
+            item: None,
+        }
     }
 
     /// The amounts and journals for a refund of 40, of which 10 moved no money. Staff have an older one of 20.

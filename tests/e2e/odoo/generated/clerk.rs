@@ -156,7 +156,9 @@ fn mend_odoo(play: &mut Play<'_>, advice: Advice, difference: &Difference) {
         | Advice::InvoiceAgainOrRefund
         | Advice::RefundOrCancelCredit => play.in_odoo(|sale| sale.book(-cents)),
         Advice::UndoChange => play.in_odoo(|sale| sale.undo_edit(cents)),
-        Advice::RestorePayment | Advice::MovePayment => unreachable!("staff leave payments alone"),
+        Advice::RestorePayment | Advice::CancelOrMatchPayout | Advice::MovePayment => {
+            unreachable!("staff leave payments alone")
+        }
     }
 }
 

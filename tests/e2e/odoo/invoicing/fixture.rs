@@ -112,6 +112,29 @@ impl<'a> Firm<'a> {
         self.tenant.shop.post("/v1/refunds", &format!("{order_id}-{name}"), &refund).await.expect(201);
     }
 
+    /// The id of the customer who has paid.
+    pub fn customer(&self) -> i64 {
+        self.tenant.odoo.id("res_partner WHERE id IN (SELECT partner_id FROM account_payment)")
+    }
+
+    /// The accountant books a payment to the customer.
+    pub fn pay_out_by_hand(&self, amount: u32, memo: &str) {
+        let payment =
+            json!({"payment_type": "outbound", "partner_id": self.customer(), "amount": amount, "memo": memo});
+        self.tenant.create("account.payment", &payment);
+        self.tenant.press("account.payment", "action_post");
+    }
+
+    /// The accountant matches the receivable items that meet an SQL condition. Returns how many those are.
+    pub fn match_receivables(&self, condition: &str) -> usize {
+        const ACCOUNTS: &str = "SELECT id FROM account_account WHERE account_type = 'asset_receivable'";
+        let odoo = &self.tenant.odoo;
+        let items = odoo.lines("id", &format!("account_move_line WHERE account_id IN ({ACCOUNTS}) AND ({condition})"));
+        let items: Vec<i64> = items.iter().map(|id| id.parse().expect("an id")).collect();
+        odoo.staff("account.move.line/reconcile", &json!({"ids": items}));
+        items.len()
+    }
+
     pub async fn ship(&self, number: &str, qty: u32) {
         self.tenant.ship(number, qty, "JD1");
         self.settle().await;
