@@ -111,6 +111,15 @@ pub fn variation_of(variant_id: &str) -> &str {
     }
 }
 
+/// A line whose SKU comes from a setting that may be meant for another variant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AmbiguousLine {
+    /// Its `lineId`.
+    pub line_id: Option<String>,
+    /// Tells the operator which setting to change, and how.
+    pub detail: String,
+}
+
 /// An HTTP request from a shop.
 pub struct Webhook<'a> {
     /// Looks up a header by its lower-case name.
@@ -192,6 +201,8 @@ pub struct Snapshot {
     pub modified_at: Option<Timestamp>,
     /// The body of `orders.create`, or a message that tells the operator why there is none.
     pub order: Result<Order, String>,
+    /// The lines of `order` that must not be exported with their SKU.
+    pub ambiguous_lines: Vec<AmbiguousLine>,
     /// The address lines of `order` without what checkout fields add to them.
     pub standard_lines: AddressLines,
     /// What the customer pays.
@@ -222,6 +233,7 @@ impl Default for Snapshot {
             created_at: None,
             modified_at: None,
             order: Err("The shop sent only the id of the order.".to_owned()),
+            ambiguous_lines: Vec::new(),
             standard_lines: AddressLines::default(),
             total: None,
             payment: None,

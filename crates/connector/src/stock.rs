@@ -75,7 +75,7 @@ pub enum ShopStock {
     Unmanaged,
     /// Variations with other SKUs draw on its quantity, so no figure of the ERP describes it.
     Shared,
-    /// It has a quantity, but the desk's mappings do not lead to one product of the ERP.
+    /// It has a quantity, but the mappings do not lead to one product of the ERP.
     Unmapped,
 }
 

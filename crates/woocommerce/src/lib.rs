@@ -14,6 +14,7 @@ use connector::{Access, Failure};
 mod api;
 mod auth;
 mod client;
+mod goods;
 mod lines;
 mod notifier;
 mod order;

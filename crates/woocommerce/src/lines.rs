@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use connector::shop::variant_id;
 use model::json::Json;
 use model::order::LineKind;
 use rust_decimal::Decimal;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Settings;
+use super::goods::{self, Variation};
 use super::read::{id, id_in, list, number, text};
 
 /// A line before its validation.
@@ -24,20 +24,6 @@ pub(super) struct Line {
     pub(super) total: Decimal,
     pub(super) taxes: Vec<Tax>,
     pub(super) attributes: Vec<Value>,
-}
-
-/// A variation as it was bought.
-pub(super) struct Variation {
-    id: String,
-    /// The keys and values of its visible metadata. Nothing there tells a size from an engraving, so
-    /// all of it counts: a needless question at the desk is better than the wrong size.
-    choices: Vec<(String, String)>,
-}
-
-impl Variation {
-    pub(super) fn variant_id(&self, channel: &str) -> String {
-        variant_id(channel, &self.id, &self.choices)
-    }
 }
 
 pub(super) struct Tax {
@@ -130,18 +116,12 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
         let fee = Line { kind: LineKind::Fee, total: total.max(Decimal::ZERO), ..line };
         return Ok(if total.is_zero() { Vec::new() } else { vec![fee] });
     }
-    // Keys that begin with '_' are internal; the others are the customer's options.
-    let chosen = list(of, "meta_data").into_iter().filter_map(|chosen| {
-        let name = text(chosen, "display_key").or_else(|| text(chosen, "key")).filter(|name| !name.starts_with('_'))?;
-        Some(json!({ "name": name, "value": text(chosen, "display_value").or_else(|| text(chosen, "value"))? }))
-    });
-    let sku = sku(of, settings);
-    let attributes = chosen.collect();
+
     let goods = Line {
         quantity,
-        sku,
-        variation: variation(of),
-        attributes,
+        sku: goods::sku(of, settings),
+        variation: Variation::of(of),
+        attributes: goods::attributes(of),
         parent: parent(of),
         total: total.max(Decimal::ZERO),
         ..line
@@ -158,23 +138,6 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
 fn parent(of: &Json) -> Option<String> {
     let names = ["bundled_by", "composite_parent", "mnm_child_of"];
     names.into_iter().find_map(|name| id_in(of, name).filter(|id| id != "0"))
-}
-
-pub(super) fn sku(line: &Json, settings: &Settings) -> Option<String> {
-    settings.mapped_sku(text(line, "sku").map(String::from), variation_id(line), id_in(line, "product_id"))
-}
-
-pub(super) fn variation(line: &Json) -> Option<Variation> {
-    let choice = |entry: &Json| {
-        let key = entry.text("key").filter(|key| !key.starts_with('_'))?;
-        Some((key.to_owned(), text(entry, "value")?.into_owned()))
-    };
-    let id = variation_id(line)?;
-    Some(Variation { id, choices: list(line, "meta_data").into_iter().filter_map(choice).collect() })
-}
-
-fn variation_id(line: &Json) -> Option<String> {
-    id_in(line, "variation_id").filter(|id| id != "0")
 }
 
 /// Sets the rate of each tax, in percent. The shop omits a rate or reports 0 after concurrent
@@ -220,19 +183,6 @@ pub(super) fn rate_of(total: Decimal, tax: Decimal, slack: Decimal) -> Option<De
 mod tests {
     use super::*;
     use model::money::exact;
-
-    #[test]
-    fn every_visible_option_tells_variants_apart() {
-        let id_with = |key: &str, value: &str| {
-            let line = json!({"variation_id": 22, "meta_data": [{"key": key, "value": value}]}).to_string();
-            let line = model::json::parse(line.as_bytes()).expect("it is JSON");
-            variation(&line).expect("it is a variation").variant_id("web")
-        };
-        for key in ["size", "pa_shoe_size", "shoe_size", "Size", "%d1%86"] {
-            assert_ne!(id_with(key, "S"), id_with(key, "L"), "{key}");
-        }
-        assert_eq!(id_with("_reduced_stock", "1"), "web#22");
-    }
 
     #[test]
     fn a_rate_follows_from_rounded_amounts() {

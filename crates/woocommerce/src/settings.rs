@@ -25,7 +25,25 @@ pub(super) struct Settings {
     pub(super) buyer_order_number: Vec<String>,
     pub(super) house_number: Vec<String>,
     pub(super) address_details: Vec<String>,
-    skus: BTreeMap<String, String>,
+    skus: BTreeMap<String, Target>,
+}
+
+/// The ERP's SKU in an entry of `skus`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(untagged, deny_unknown_fields, rename_all_fields = "camelCase")]
+#[serde(expecting = r#"a value in skus must be "ERP-SKU" or {"allVariants":"ERP-SKU"}"#)]
+enum Target {
+    One(String),
+    All { all_variants: String },
+}
+
+/// The entry of `skus` that matches a product.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SkuEntry {
+    pub(super) key: String,
+    pub(super) erp_sku: String,
+    /// Whether the operator has stated that the ERP has one product for all that the entry matches.
+    pub(super) is_for_all_variants: bool,
 }
 
 impl Settings {
@@ -33,16 +51,22 @@ impl Settings {
         serde_json::from_str(json).map_err(|error| error.to_string())
     }
 
-    /// The ERP's SKU of a product. A variation's id goes first, because its `sku` may be its parent's.
-    pub(super) fn mapped_sku(
+    /// A variation's id goes first, because its `sku` may be its parent's.
+    pub(super) fn sku_entry(
         &self,
-        sku: Option<String>,
-        variation_id: Option<String>,
-        product_id: Option<String>,
-    ) -> Option<String> {
-        let by_id = |id: Option<String>| self.skus.get(&format!("#{}", id?));
-        let by_sku = sku.as_ref().and_then(|sku| self.skus.get(sku));
-        by_id(variation_id).or(by_sku).or(by_id(product_id)).cloned().or(sku)
+        sku: Option<&str>,
+        variation_id: Option<&str>,
+        product_id: Option<&str>,
+    ) -> Option<SkuEntry> {
+        let key_of = |id: &str| format!("#{id}");
+        let keys = [variation_id.map(key_of), sku.map(str::to_owned), product_id.map(key_of)];
+        let (key, target) = keys.iter().flatten().find_map(|key| self.skus.get_key_value(key))?;
+        let (Target::One(erp_sku) | Target::All { all_variants: erp_sku }) = target;
+        Some(SkuEntry {
+            key: key.clone(),
+            erp_sku: erp_sku.clone(),
+            is_for_all_variants: matches!(target, Target::All { .. }),
+        })
     }
 
     pub(super) fn stage_of(&self, status: &str) -> Stage {

@@ -6,6 +6,7 @@ use model::body::{Body, Violation};
 use model::json::{self, Json};
 use model::order::Order;
 
+use super::goods::ambiguous_lines;
 use super::read::{id, id_in, instant, list, text};
 use super::street::{self, Role};
 use super::totals::Totals;
@@ -56,6 +57,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         // An order in the trash may still have the date of its last edit.
         modified_at: instant(&body, "date_modified_gmt").filter(|_| !deleted),
         order: to_order(&body, channel, settings),
+        ambiguous_lines: ambiguous_lines(&body, settings),
         standard_lines: AddressLines {
             billing: street::standard_lines(&body, Role::Billing),
             shipping: street::standard_lines(&body, Role::Shipping),

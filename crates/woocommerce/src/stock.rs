@@ -8,8 +8,10 @@ use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
 
+use super::goods::{self, Variation};
 use super::read::{id, list, number, text};
-use super::{Settings, api, lines};
+use super::settings::SkuEntry;
+use super::{Settings, api};
 
 /// The most products that the shop returns at once.
 pub(super) const PAGE: usize = 100;
@@ -40,6 +42,7 @@ pub(super) struct Listed {
     uses_parent: bool,
     /// How many attributes select a product's variations, or how many of them a variation fixes.
     attributes: usize,
+    sku_entry: Option<SkuEntry>,
 }
 
 /// Parses a listing. `None` if it or any of its entries is unreadable.
@@ -59,7 +62,9 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
     };
     let variation_id = parent.map(|_| id.to_string());
     let product_id = parent.unwrap_or(id).to_string();
-    let sku = settings.mapped_sku(text(entry, "sku").map(String::from), variation_id, Some(product_id));
+    let shop_sku = text(entry, "sku").map(String::from);
+    let sku_entry = settings.sku_entry(shop_sku.as_deref(), variation_id.as_deref(), Some(&product_id));
+    let sku = sku_entry.as_ref().map(|mapped| mapped.erp_sku.clone()).or(shop_sku);
     let selects = |attribute: &&Json| attribute.get("variation").and_then(Json::as_bool) != Some(false);
     Some(Listed {
         product: Product {
@@ -72,6 +77,7 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
         },
         uses_parent: entry.text("manage_stock") == Some("parent"),
         attributes: list(entry, "attributes").into_iter().filter(selects).count(),
+        sku_entry,
     })
 }
 
@@ -91,12 +97,20 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
         }
     }
     let is_container = |listed: &Listed| listed.product.has_variations && listed.product.stock == ShopStock::Unmanaged;
-    let with_parent = |Listed { product, attributes, .. }: &Listed| {
+    let with_parent = |Listed { product, attributes, sku_entry, .. }: &Listed| {
         let parent = product.id.parent.and_then(|id| catalogue.get(&id));
+        // The shop omits an attribute that is set to "Any".
+        let has_open_choice = parent.is_some_and(|parent| parent.attributes > *attributes);
+        let shares_entry = parent.is_some_and(|parent| parent.sku_entry == *sku_entry);
+        let is_ambiguous = sku_entry.as_ref().is_some_and(|entry| !entry.is_for_all_variants)
+            && (product.has_variations || has_open_choice || shares_entry);
         Product {
             language: product.language.clone().or_else(|| parent?.product.language.clone()),
-            // The shop omits an attribute that is set to "Any".
-            has_open_choice: parent.is_some_and(|parent| parent.attributes > *attributes),
+            has_open_choice,
+            stock: match product.stock {
+                ShopStock::Quantity(_) if is_ambiguous => ShopStock::Unmapped,
+                stock => stock,
+            },
             ..product.clone()
         }
     };
@@ -129,8 +143,8 @@ pub(super) fn ordered(order: &Json, channel: &str, settings: &Settings) -> Vec<O
     let line = |line: &Json| {
         Some(Ordered {
             line_id: id(line),
-            sku: lines::sku(line, settings),
-            variant_id: lines::variation(line).map(|variation| variation.variant_id(channel)),
+            sku: goods::sku(line, settings),
+            variant_id: Variation::of(line).map(|variation| variation.variant_id(channel)),
             qty: number(line, "quantity")?.abs(),
         })
     };

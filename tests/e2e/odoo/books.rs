@@ -17,7 +17,8 @@ pub const TAXED: &str = include_str!("../../payloads/woocommerce/26_prices_with_
 const ROUNDED_PER_LINE: &str = include_str!("../../payloads/woocommerce/27_tax_rounded_per_line.json");
 
 /// Maps the shop's SKUs to the one product of the master data.
-const SHOP_SETTINGS: &str = r#"{"skus":{"MUG":"MUG-01","TEA":"MUG-01","SHIRT-M":"MUG-01","SHIRT-L":"MUG-01"}}"#;
+const SHOP_SETTINGS: &str = r#"{"skus":{"MUG":"MUG-01","TEA":"MUG-01",
+    "SHIRT-M":{"allVariants":"MUG-01"},"SHIRT-L":{"allVariants":"MUG-01"}}}"#;
 
 /// A gateway whose options are the usual ones, with these added or replaced.
 pub fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {

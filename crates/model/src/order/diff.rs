@@ -163,11 +163,19 @@ fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
     } else if has_other_sku {
         add(Field::Sku, |line| joined([&line.sku]));
     }
-    // Plugins add attributes for their own use, so only a lost or changed one counts.
-    if new.kind == LineKind::Product && !old.attributes.iter().all(|attribute| new.attributes.contains(attribute)) {
+    if new.kind == LineKind::Product && has_other_options(old, new) {
         add(Field::Options, options);
     }
     changes
+}
+
+/// Whether the customer has chosen otherwise. Plugins add attributes for their own use, so an added
+/// one counts only on a line that has a blank one: it may be the size that was left open.
+#[must_use]
+pub fn has_other_options(old: &OrderLine, new: &OrderLine) -> bool {
+    let has_lost = old.attributes.iter().any(|attribute| !new.attributes.contains(attribute));
+    let (blank, chosen): (Vec<_>, Vec<_>) = new.attributes.iter().partition(|attribute| attribute.value.is_empty());
+    has_lost || (!blank.is_empty() && chosen.iter().any(|attribute| !old.attributes.contains(attribute)))
 }
 
 fn of_line(field: Field, line: &OrderLine, [old, new]: [String; 2]) -> Difference {

@@ -1,6 +1,6 @@
 //! An order that the shop has edited. Before the export ours is replaced, and after it amended.
 
-use connector::shop::Stage;
+use connector::shop::{AmbiguousLine, Stage};
 use model::order::diff::{self, Difference, Field};
 use model::order::{Address, Order};
 
@@ -75,6 +75,10 @@ impl<'a> Plan<'a> {
             let is_about_address = ours.has_corrected_address && restores_address(&ours.ledger.order, wanted, wanted);
             return self.raise(if is_about_address { issue.detail(advice) } else { issue });
         }
+        let mut ambiguous = self.facts.current.ambiguous_lines.iter();
+        if let Some(line) = ambiguous.find(|line| !has_same_goods(line, &ours.ledger.order, wanted)) {
+            return self.raise(issue(IssueCode::OrderChanged).detail(&line.detail));
+        }
         let step = if ours.ledger.state.is_in_erp() { Step::Amend(ours.version) } else { Step::Replace(ours.version) };
         if let Some(rejection) = self.submit(step, &wanted.to_json()) {
             self.raise(issue(IssueCode::OrderChanged).detail(&rejection.detail));
@@ -110,6 +114,14 @@ impl<'a> Plan<'a> {
         let is_back = ours.ledger.state.is_in_erp() || ours.reopened_version.is_some();
         previous.order.as_ref().ok().filter(|_| !(was_skipped && is_back))
     }
+}
+
+/// Whether our order already has a line with these goods. What was imported keeps its reading.
+fn has_same_goods(line: &AmbiguousLine, ours: &Order, new: &Order) -> bool {
+    let both = line.line_id.as_ref().and_then(|id| ours.line(id).zip(new.line(id)));
+    both.is_some_and(|(ours, new)| {
+        ours.sku == new.sku && ours.variant_id == new.variant_id && !diff::has_other_options(ours, new)
+    })
 }
 
 /// The shop's new order, with our address in place of each that the shop has not touched.

@@ -112,7 +112,9 @@ impl Plan<'_> {
                 self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail));
             }
             Ok(order) => {
-                if let Some(rejection) = self.submit(Step::Create, &order.to_json()) {
+                if let Some(line) = self.facts.current.ambiguous_lines.first() {
+                    self.raise(Issue::new(IssueCode::ImportRejected).detail(&line.detail));
+                } else if let Some(rejection) = self.submit(Step::Create, &order.to_json()) {
                     self.raise(Issue::new(IssueCode::ImportRejected).detail(&rejection.detail));
                 }
             }

@@ -1,7 +1,7 @@
 //! Differences between the shop's order and ours that are not edits.
 
 use connector::shop::variation_of;
-use model::order::{Address, Order, OrderLine};
+use model::order::{Address, Order, OrderLine, diff};
 
 use super::{OurOrder, Plan};
 
@@ -60,7 +60,7 @@ impl Plan<'_> {
 /// an attribute, and so change the variant id.
 fn is_same_choice(ours: &OrderLine, new: &OrderLine) -> bool {
     ours.variant_id.as_deref().map(variation_of) == new.variant_id.as_deref().map(variation_of)
-        && ours.attributes.iter().all(|attribute| new.attributes.contains(attribute))
+        && !diff::has_other_options(ours, new)
 }
 
 fn street(lines: &[String]) -> &str {

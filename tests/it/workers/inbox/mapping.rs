@@ -88,6 +88,52 @@ on_either_database! {
         }
     }
 
+    async fn a_size_that_staff_enter_later_makes_another_variant(world: World) {
+        let shop = Woo::connect(&world);
+        let mut order = Capture::read("01b").json();
+        order["line_items"][0]["variation_id"] = json!(22);
+        let (colour, blank) = (json!({"key": "colour", "value": "Red"}), json!({"key": "size", "value": ""}));
+        let mut variant_ids = std::collections::BTreeSet::new();
+        for (day, options) in [
+            (19, json!([colour, blank])),
+            // The shop's form hides the blank attribute, so staff add another.
+            (20, json!([colour, blank, {"key": "Size", "value": "L"}])),
+            (21, json!([colour, {"key": "size", "value": "S"}, {"key": "Size", "value": "L"}])),
+        ] {
+            order["date_modified_gmt"] = json!(format!("2026-12-{day}T10:00:00"));
+            order["line_items"][0]["meta_data"] = options;
+            shop.send_order(&order).await;
+            assert!(variant_ids.insert(only_order(&world).await["items"][0]["variantId"].to_string()), "{day}");
+        }
+    }
+
+    async fn an_entry_that_matches_several_sizes_holds_only_new_goods(world: World) {
+        let shop = Woo::with_settings(&world, r#"{"since":"2026-12-17","skus":{"TEE":"TEE-S"}}"#);
+        let set_skus = |skus: Value| Woo::set_by_cli(&world, &["--settings", &json!({"skus": skus}).to_string()], &[]);
+        let save = async |day: u32, variation: u32, size: &str| {
+            let mut order = Capture::read("01b").json();
+            order["date_modified_gmt"] = json!(format!("2026-12-{day}T10:00:00"));
+            order["customer_note"] = json!(day.to_string());
+            let line = &mut order["line_items"][0];
+            (line["sku"], line["variation_id"], line["name"]) = (json!("TEE"), json!(variation), json!(format!("Tee - {size}")));
+            line["meta_data"] = json!([{"key": "size", "value": size}]);
+            shop.send_order(&order).await;
+            work(&world, &inbox(&world, &[])).await;
+            codes(&world)
+        };
+        assert_eq!(save(19, 21, "S").await, ["import_rejected"]);
+        assert_eq!(world.count("orders"), 0);
+        set_skus(json!({"TEE": {"allVariants": "TEE-S"}}));
+        assert_eq!(only_order(&world).await["items"][0]["sku"], "TEE-S");
+
+        set_skus(json!({"TEE": "TEE-S"}));
+        assert_eq!(save(20, 21, "S").await, [""; 0]);
+        assert_eq!(only_order(&world).await["note"], "20");
+        assert_eq!(save(21, 23, "L").await, ["order_changed"]);
+        set_skus(json!({"TEE": "TEE-S", "#23": "TEE-L"}));
+        assert_eq!(only_order(&world).await["items"][0]["sku"], "TEE-L");
+    }
+
     async fn the_language_of_the_checkout_is_read_and_is_no_edit(world: World) {
         let shop = Woo::connect(&world);
         let mut order = Capture::read("01b").json();

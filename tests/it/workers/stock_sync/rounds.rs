@@ -199,6 +199,24 @@ on_either_database! {
         assert_eq!((wrong(), fixture.quantity(2)), (1, 0));
     }
 
+    async fn an_entry_that_matches_several_sizes_sets_no_stock_unless_it_is_for_all(world: World) {
+        let fixture = Fixture::new(&world, 5, 5);
+        fixture.store.with(|store| {
+            store.add_with(10, "SHARED", &json!({"type": "variable"}));
+            store.add_with(20, "PARENT", &json!({"type": "variable", "manage_stock": false}));
+            store.add_with(21, "PARENT", &json!({"type": "variation", "parent_id": 20}));
+            store.add_with(30, "", &json!({"type": "variable", "manage_stock": false, "attributes": [{"variation": true}]}));
+            store.add_with(31, "ANY", &json!({"type": "variation", "parent_id": 30}));
+        });
+        fixture.erp.with(|erp| erp.on_hand.extend(["A", "B", "C"].map(|sku| (sku.to_owned(), 7))));
+        for (is_for_all, expected) in [(false, 0), (true, 7)] {
+            let target = |sku| if is_for_all { json!({"allVariants": sku}) } else { json!(sku) };
+            let settings = json!({"skus": {"SHARED": target("A"), "PARENT": target("B"), "#31": target("C")}});
+            world.database().execute(&format!("UPDATE shops SET settings = '{settings}'"));
+            assert_eq!((fixture.round().await, [10, 21, 31].map(|id| fixture.quantity(id))), (None, [expected; 3]));
+        }
+    }
+
     async fn variations_and_mapped_skus_are_previewed_and_synced(world: World) {
         let fixture = Fixture::new(&world, 5, 5);
         world.database().execute(r##"UPDATE shops SET settings = '{"skus":{"old":"NEW","#12":"L"}}'"##);
