@@ -5,17 +5,18 @@ use connector::stock::Ordered;
 use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
+use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::issues::{self, Issue, IssueCode, State};
 use crate::order::ledger;
 use crate::store::order;
-use crate::store::shop::{OrderKey, Shop, events, snapshots};
+use crate::store::shop::{self, OrderKey, Shop, events, snapshots};
 
 /// The most orders of each kind that a round reads. With more, it only lowers quantities.
 const MAX_ORDERS: u16 = 500;
 
 pub(super) struct Unexported {
-    /// Deducted by the shop for orders that are no purchases yet. The ERP does not count them.
+    /// Deducted by any shop of the tenant for orders that are no purchases yet. The ERP does not count them.
     pub(super) held: Vec<Ordered>,
     /// In orders that wait in the inbox or have an issue. The ERP may or may not count them.
     pub(super) in_doubt: Vec<Ordered>,
@@ -26,7 +27,12 @@ pub(super) struct Unexported {
 /// The caller should hold a snapshot.
 pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> Result<Unexported, DbError> {
     let ordered = |payload: &String| connector.ordered(payload, &shop.channel, &shop.settings);
-    let holding = snapshots::holding_stock(db, shop, MAX_ORDERS.into())?;
+    let mut holding = Vec::new();
+    for holder in shop::of_tenant(db, &shop.tenant_id)? {
+        let Some(connector) = connectors::shop(&holder.kind) else { continue };
+        let payloads = snapshots::holding_stock(db, &holder, MAX_ORDERS.into())?;
+        holding.extend(payloads.iter().map(|payload| connector.ordered(payload, &holder.channel, &holder.settings)));
+    }
     let queued = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
     let with_issues = issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, MAX_ORDERS.into())?;
 
@@ -48,9 +54,11 @@ pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> R
         }
     }
     Ok(Unexported {
-        held: holding.iter().flat_map(ordered).collect(),
+        held: holding.concat(),
         in_doubt,
-        is_complete: [holding, queued, with_issues].iter().all(|orders| orders.len() < usize::from(MAX_ORDERS)),
+        is_complete: [holding.len(), queued.len(), with_issues.len()]
+            .iter()
+            .all(|orders| *orders < usize::from(MAX_ORDERS)),
     })
 }
 

@@ -4,16 +4,20 @@ use serde_json::json;
 
 use super::Fixture;
 use super::fakes::Store;
-use support::world::{World, on_either_database};
+use support::process;
+use support::woocommerce::SECRET;
+use support::world::{TENANT, World, on_either_database};
+
+fn deduct_before_purchase(store: &mut Store) {
+    store.sell();
+    store.orders[0]["status"] = json!("pending");
+    store.orders[0]["line_items"][0]["meta_data"] = json!([{"key": "_reduced_stock", "value": "1"}]);
+}
 
 support::on_both_databases! {
     async fn a_piece_that_is_deducted_before_its_purchase_is_not_put_back(world: World) {
         let fixture = Fixture::new(&world, 10, 10);
-        fixture.store.with(|store| {
-            store.sell();
-            store.orders[0]["status"] = json!("pending");
-            store.orders[0]["line_items"][0]["meta_data"] = json!([{"key": "_reduced_stock", "value": "1"}]);
-        });
+        fixture.store.with(deduct_before_purchase);
         assert_eq!((fixture.round().await, fixture.quantity(1), world.count("orders")), (None, 9, 0));
         fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 5));
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 4));
@@ -23,6 +27,19 @@ support::on_both_databases! {
 }
 
 on_either_database! {
+    async fn a_piece_that_another_shop_has_deducted_is_not_offered(world: World) {
+        let fixture = Fixture::new(&world, 10, 10);
+        fixture.store.with(deduct_before_purchase);
+        fixture.round().await;
+        let set = ["shop", "set", "--tenant", TENANT, "--channel", "other", "--kind", "woocommerce", "--secret-env", SECRET.0];
+        let output = process::run(world.database().url(), &set, &[SECRET]);
+        assert!(output.status.success(), "{output:?}");
+        world.database().execute("UPDATE shop_orders SET channel = 'other'");
+        fixture.store.with(|store| store.orders.clear());
+        fixture.erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), 5));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 4));
+    }
+
     async fn an_amendment_that_fails_holds_back_only_what_it_adds(world: World) {
         let fixture = Fixture::new(&world, 10, 10);
         fixture.store.with(Store::sell);
