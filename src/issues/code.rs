@@ -453,7 +453,9 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              restored from a backup?",
             "Nothing about this id is sent to the ERP any more. To deliver the new order, create it again in the shop.",
         ),
-        C::ImportRejected => ("The order could not be imported.", "Correct and save it in the shop."),
+        C::ImportRejected => {
+            ("The order could not be imported.", "Correct it in the shop, or the setting that is named.")
+        }
         C::UnknownStatus => {
             ("The order has the custom status '{value}'. Was it purchased?", "If so, import it. If not, choose Done.")
         }

@@ -97,8 +97,8 @@ pub(super) fn ambiguous_lines(order: &Json, settings: &Settings) -> Vec<Ambiguou
             "Remove the entry, and map each variant at the desk".to_owned()
         };
         let detail = format!(
-            "The entry {key} of the shop's setting skus sends '{}' as {erp_sku}, and may do so for other sizes or \
-             colours. {remedy}. If the ERP has one product for all that the entry matches, set it to {} instead.",
+            "The entry {key} of the shop's setting skus would send '{}' as {erp_sku}, and may match other sizes too. \
+             {remedy}. If the ERP has one product for all that the entry matches, set it to {} instead.",
             text(line, "name").unwrap_or_default(),
             json!({ "allVariants": erp_sku }),
         );

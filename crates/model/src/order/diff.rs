@@ -159,7 +159,9 @@ fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
     let is_replaced = name(old) != name(new) && (has_other_sku || new.kind == LineKind::Shipping);
     let is_other_variant = old.variant_id.is_some() && new.variant_id.is_some() && old.variant_id != new.variant_id;
     if old.kind != new.kind || is_replaced || is_other_variant {
-        add(Field::Product, |line| format!("{} {}", line.kind.as_str(), joined([&line.name, &line.sku])));
+        add(Field::Product, |line| {
+            format!("{} {}", line.kind.as_str(), joined([&line.name, &line.sku, &line.variant_id]))
+        });
     } else if has_other_sku {
         add(Field::Sku, |line| joined([&line.sku]));
     }

@@ -62,8 +62,8 @@ impl Session<'_> {
             let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str());
             match (sold, row.map(as_own_row)) {
                 (Some(sold), _) if self.is_other_product(line, sold) => problems.add(format!(
-                    "the order has '{name}' where the sale has '{}'; instead of changing the sale, remove that line \
-                     in the shop and add a new one, and then close the issue",
+                    "'{name}' is now another product or variant than the sale's '{}'; instead of changing the sale, \
+                     remove that line in the shop and add a new one, and then close the issue",
                     sold.title()
                 )),
                 (_, Err(why)) => {
