@@ -307,7 +307,7 @@ impl Advice {
                  ERP, or enter it if it is gone. Its memo must be the sale's number and the payment's reference."
             }
             Advice::CancelOrMatchPayout => {
-                "The refunds of this order are booked as paid out without it. If it repeats one, cancel it. If not, \
+                "A refund of this order is already booked as paid out. If this repeats it, cancel this one. If not, \
                  match it with the order that it belongs to, or accept the difference."
             }
             Advice::MovePayment => {

@@ -119,10 +119,7 @@ on_postgres! {
         // The accountant is faster with a refund.
         firm.refund(&order_id, "1", "5.00", 0).await;
         tenant.relay.drain(&world).await;
-        tenant.press("account.move", "action_post");
-        let context = json!({"active_model": "account.move", "active_ids": [tenant.odoo.id("account_move")]});
-        tenant.odoo.staff("account.payment.register/create", &json!({"vals_list": [{}], "context": context}));
-        tenant.press("account.payment.register", "action_create_payments");
+        firm.post_and_pay_credit_note();
         firm.settle().await;
         firm.expect("41.65 matched, -5.00 matched | 41.65", &[]);
         tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
@@ -246,6 +243,25 @@ on_postgres! {
             odoo.database.execute(&format!("UPDATE public.account_payment SET state = 'in_process' WHERE id = {id}"));
             is_reported_until("account.payment", "action_draft").await;
         }
+    }
+
+    async fn a_credit_note_that_staff_pay_after_its_payout_is_an_issue(world: World) {
+        let firm = Firm::open(&world);
+        firm.connect(&["--pay-out-refunds"]);
+        let order_id = firm.sell("1", ON_ORDER).await;
+        firm.refund(&order_id, "1", "5.00", 0).await;
+        firm.settle().await;
+        firm.expect("-5.00 draft | 41.65, -5.00", &[]);
+        firm.post_and_pay_credit_note();
+        firm.settle().await;
+        firm.expect("-5.00 matched | 41.65, -5.00", &["order.settled"]);
+        assert!(firm.failures().contains("5.00 EUR more are booked as paid out"), "{}", firm.failures());
+
+        firm.tenant.press("account.payment", "action_draft");
+        firm.tenant.press("account.payment", "action_cancel");
+        firm.refund(&order_id, "2", "2.00", 0).await;
+        firm.settle().await;
+        firm.expect("-5.00 open, -2.00 draft | 41.65, -5.00, -2.00", &[]);
     }
 
     async fn a_refund_beyond_the_booked_payments_is_an_issue_until_staff_book_it(world: World) {

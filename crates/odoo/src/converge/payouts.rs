@@ -82,6 +82,14 @@ impl Session<'_> {
         let payments = self.read_payments(goal, sale).await?;
         let plan = missing(&goal.ledger.refunds, refund_ids, &payments);
         let digits = goal.order.minor_digits() as usize;
+        let repeated = repeated_by_staff(&goal.ledger.refunds, &payments);
+        if repeated > Decimal::ZERO {
+            problems.add(format!(
+                "{repeated:.digits$} {} more are booked as paid out than the shop has refunded; if staff have booked a \
+                 refund again, cancel their booking in the ERP, otherwise record that money on the order; then retry",
+                goal.order.currency,
+            ));
+        }
         for (refund, amount) in plan.uncovered {
             problems.add(format!(
                 "{amount:.digits$} {} of a refund are not booked as paid out, because nothing is left of the order's \
@@ -269,16 +277,28 @@ fn posted(payments: &[Payment], is_meant: impl Fn(&Payment) -> bool) -> Decimal 
     posted.map(|payment| payment.amount).sum()
 }
 
+fn is_payout_of(payment: &Payment, refund: &RefundEntry) -> bool {
+    matches!(&payment.role, Role::Payout(id) if refund.id.as_ref() == Some(id))
+}
+
+/// How much of the refunds' own payouts staff have booked as well. Odoo offers to pay a credit note
+/// from its posting until we have matched it.
+fn repeated_by_staff(refunds: &[RefundEntry], payments: &[Payment]) -> Decimal {
+    let own = posted(payments, |payment| refunds.iter().any(|refund| is_payout_of(payment, refund)));
+    let manual = posted(payments, |payment| payment.role == Role::Manual);
+    let refunded: Decimal = refunds.iter().map(returned).sum();
+    (own + manual - refunded).clamp(Decimal::ZERO, own.min(manual))
+}
+
 /// The payouts that the refunds with these ids lack. One that staff have cancelled is not made again.
 fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a [Payment]) -> Plan<'a> {
-    let is_of = |payment: &Payment, refund: &RefundEntry| matches!(&payment.role, Role::Payout(id) if refund.id.as_ref() == Some(id));
     let is_ours = |refund: &RefundEntry| {
         refund.id.as_ref().is_some_and(|id| refund_ids.contains(id))
-            && !payments.iter().any(|payment| is_of(payment, refund) && payment.status == Status::Cancelled)
+            && !payments.iter().any(|payment| is_payout_of(payment, refund) && payment.status == Status::Cancelled)
     };
     // Payouts of staff and of deleted refunds count first for the refunds that are left to staff.
     let mut spare = posted(payments, |payment| {
-        payment.role != Role::Received && !refunds.iter().any(|refund| is_of(payment, refund))
+        payment.role != Role::Received && !refunds.iter().any(|refund| is_payout_of(payment, refund))
     });
     let mut refunds: Vec<&RefundEntry> = refunds.iter().collect();
     refunds.sort_by_key(|refund| is_ours(refund));
@@ -288,7 +308,7 @@ fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a 
     let mut uncovered = Vec::new();
     let mut payouts: Vec<Payout<'_>> = Vec::new();
     for refund in refunds {
-        let unpaid = (returned(refund) - posted(payments, |payment| is_of(payment, refund))).max(Decimal::ZERO);
+        let unpaid = (returned(refund) - posted(payments, |payment| is_payout_of(payment, refund))).max(Decimal::ZERO);
         let covered = unpaid.min(spare);
         spare -= covered;
         let mut rest = unpaid - covered;

@@ -125,6 +125,16 @@ impl<'a> Firm<'a> {
         self.tenant.press("account.payment", "action_post");
     }
 
+    /// The accountant posts the newest credit note, and presses *Pay*.
+    pub fn post_and_pay_credit_note(&self) {
+        let odoo = &self.tenant.odoo;
+        let ids = [odoo.id("account_move WHERE move_type = 'out_refund'")];
+        odoo.staff("account.move/action_post", &json!({"ids": ids}));
+        let context = json!({"active_model": "account.move", "active_ids": ids});
+        odoo.staff("account.payment.register/create", &json!({"vals_list": [{}], "context": context}));
+        self.tenant.press("account.payment.register", "action_create_payments");
+    }
+
     /// The accountant matches the receivable items that meet an SQL condition. Returns how many those are.
     pub fn match_receivables(&self, condition: &str) -> usize {
         const ACCOUNTS: &str = "SELECT id FROM account_account WHERE account_type = 'asset_receivable'";
