@@ -99,7 +99,7 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     outcome.journal = fs::read(shop.journal.path()).expect("the journal can be read");
     the_fault_was_real(scenario, &env, &mut outcome.findings);
     if !outcome.findings.wrong.is_empty() {
-        let kept = keep(scenario, seed, &env, &shop);
+        let kept = keep(scenario, seed, &env, &shop, &outcome.findings);
         outcome.findings.wrong.push(format!("the journal and the logs are in {}", kept.display()));
     }
     outcome
@@ -173,11 +173,12 @@ fn the_fault_was_real(scenario: &Scenario, env: &Environment, findings: &mut Fin
 }
 
 /// Keeps what is needed to understand a failure.
-fn keep(scenario: &Scenario, seed: u64, env: &Environment, shop: &Shop) -> PathBuf {
+fn keep(scenario: &Scenario, seed: u64, env: &Environment, shop: &Shop, findings: &Findings) -> PathBuf {
     let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("bench-{}-{seed}", scenario.name));
     let kept = fs::create_dir_all(&place)
         .and_then(|()| fs::copy(shop.journal.path(), place.join("journal")).map(drop))
-        .and_then(|()| fs::write(place.join("log"), env.logs()));
+        .and_then(|()| fs::write(place.join("log"), env.logs()))
+        .and_then(|()| fs::write(place.join("findings"), findings.wrong.join("\n")));
     // The failure is reported even if saving the files fails.
     drop(kept);
     place

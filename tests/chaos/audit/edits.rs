@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Findings, REPLAY_LIMIT, by, rows, text};
+use super::{Findings, REPLAY_LIMIT, by, text};
 use crate::edits::TENANT;
 use crate::environment::Environment;
 use crate::progress::poll_until;
@@ -11,7 +11,7 @@ use crate::progress::poll_until;
 const MESSAGES: [&str; 6] =
     ["order.created", "payment.received", "order.amended", "refund.created", "order.cancelled", "order.reopened"];
 
-/// Each step was delivered once, the balance adds up, and no issue is left.
+/// Each step was delivered once, the balance adds up, and no unexpected issue is left.
 pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
     let database = env.database();
     let messages = database.rows(&format!(
@@ -30,10 +30,15 @@ pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
     for (name, found) in messages {
         findings.expect_count(&format!("edited order {name} messages"), found.len(), 0);
     }
-    findings.none(
-        "open issues of edited orders",
-        rows::count(&database, &format!("issues WHERE tenant_id = '{TENANT}' AND state = 'open'")),
-    );
+    // A delayed copy of a cancellation can arrive after the reopening. This shop has no API to ask, so
+    // the inbox rightly raises `stale_snapshot`. The counts above show that the copy had no effect.
+    let issues = database.rows(&format!(
+        "SELECT external_order_id, code, params FROM issues \
+         WHERE tenant_id = '{TENANT}' AND state = 'open' AND code <> 'stale_snapshot'"
+    ));
+    for issue in issues {
+        findings.wrong(format!("an edited order has an open issue: {issue}"));
+    }
 }
 
 fn check_balance(env: &Environment, id: usize, findings: &mut Findings) {
