@@ -143,10 +143,10 @@ impl Session<'_> {
             invoiced_on_release: invoicing.on_release(&books),
             books: Some(books),
             payments: details.payments.as_ref().map(|all| all.of(sale, self.tenant, invoicing.customer())),
-            other_payouts: details
+            possible_duplicates: details
                 .payments
                 .as_ref()
-                .map(|all| all.unassigned_beside(sale, self.tenant))
+                .map(|all| all.possible_duplicates(sale, self.tenant))
                 .unwrap_or_default(),
             parcels: transfers.parcels,
         }

@@ -8,11 +8,14 @@ use connector::Failure;
 use connector::erp::value::id;
 use model::json::Json;
 use rust_decimal::Decimal;
+use rust_decimal::prelude::ToPrimitive;
 use serde_json::{Value, json};
 
 use crate::converge::{JOURNAL_ITEM, RECEIVABLE, figure, has_number, outflow_domain};
 use crate::payment::{NOT_POSTED, PAYMENT, booking_day};
 use crate::{SALE, Session};
+
+const CUSTOMER: &str = "partner_id.commercial_partner_id";
 
 /// A payout of a sale, planned or booked, that staff may have booked as well.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +30,7 @@ pub(crate) struct SalePayout<'a> {
 
 /// A journal item, or a payment that has none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UnassignedPayout {
+pub(crate) struct UnassignedBooking {
     /// The number of its journal entry or payment.
     pub(crate) number: String,
     pub(crate) amount: Decimal,
@@ -39,97 +42,124 @@ pub(crate) struct UnassignedPayout {
     named_sales: Vec<String>,
 }
 
-impl UnassignedPayout {
-    /// Whether both may be the same money. Without a customer, only the amount suggests that.
+impl UnassignedBooking {
+    /// Whether both may be the same money. The amount alone suggests that, because staff can
+    /// omit the customer, or choose a second contact of the same person.
     pub(crate) fn may_be(&self, payout: &SalePayout<'_>) -> bool {
-        let is_related =
-            if self.customer.is_some() { self.customer == payout.customer } else { self.amount == payout.amount };
+        let is_related = self.amount == payout.amount || (self.customer.is_some() && self.customer == payout.customer);
         let is_of_other_sale = !self.named_sales.is_empty() && self.named_sales.iter().all(|sale| sale != payout.sale);
         is_related && !is_of_other_sale && self.day >= payout.paid_on
     }
 
     /// The fields that a journal item and a payment have in common.
-    fn read(record: &Json, sales: &[Json]) -> UnassignedPayout {
+    fn read(record: &Json, sales: &[Json]) -> UnassignedBooking {
         let text = ["name", "ref", "memo"].map(|field| record.text(field).unwrap_or_default()).join(" ");
         let named_sales = sales.iter().filter_map(|sale| sale.text("name")).filter(|sale| has_number(&text, sale));
-        UnassignedPayout {
+        UnassignedBooking {
             number: record.text("move_name").or(record.text("name")).unwrap_or("without a number").to_owned(),
-            customer: id(record, &["partner_id", "commercial_partner_id"]),
+            customer: customer_of(record),
             day: booking_day(record),
             named_sales: named_sales.map(str::to_owned).collect(),
-            ..UnassignedPayout::default()
+            ..UnassignedBooking::default()
         }
     }
 
-    fn of_item(item: &Json, sales: &[Json]) -> UnassignedPayout {
+    fn of_item(item: &Json, sales: &[Json]) -> UnassignedBooking {
         let open = figure(item, "amount_residual_currency");
-        UnassignedPayout {
+        UnassignedBooking {
             amount: if open.is_zero() { figure(item, "amount_currency") } else { open },
             payment: id(item, &["payment_id"]),
             item: id(item, &["id"]),
-            ..UnassignedPayout::read(item, sales)
+            ..UnassignedBooking::read(item, sales)
         }
     }
 
-    fn of_payment(payment: &Json, sales: &[Json]) -> UnassignedPayout {
-        UnassignedPayout {
+    fn of_payment(payment: &Json, sales: &[Json]) -> UnassignedBooking {
+        UnassignedBooking {
             amount: figure(payment, "amount"),
             payment: id(payment, &["id"]),
-            ..UnassignedPayout::read(payment, sales)
+            ..UnassignedBooking::read(payment, sales)
         }
     }
 }
 
+fn customer_of(record: &Json) -> Option<i64> {
+    id(record, &["partner_id", "commercial_partner_id"])
+}
+
+/// Narrows a search to the bookings that can pass [`UnassignedBooking::may_be`].
+struct Scope {
+    customers: Vec<i64>,
+    amounts: Vec<f64>,
+    since: NaiveDate,
+}
+
+impl Scope {
+    fn domain(&self, amount_field: &str) -> Vec<Value> {
+        vec![
+            json!(["date", ">=", self.since.to_string()]),
+            json!("|"),
+            json!([CUSTOMER, "in", self.customers]),
+            json!([amount_field, "in", self.amounts]),
+        ]
+    }
+}
+
 impl Session<'_> {
-    /// Those that may be one of `payouts`. The caller leaves out what it already counts for the sale.
-    pub(crate) async fn unassigned_payouts(
+    /// The bookings that may be one of `payouts`. The caller leaves out what it already counts for the sale.
+    pub(crate) async fn unassigned_bookings(
         &self,
         payouts: &[SalePayout<'_>],
-    ) -> Result<Vec<UnassignedPayout>, Failure> {
+    ) -> Result<Vec<UnassignedBooking>, Failure> {
         if payouts.is_empty() {
             return Ok(Vec::new());
         }
         let customers: Vec<i64> = payouts.iter().filter_map(|payout| payout.customer).collect();
-        let of_customers = json!(["partner_id.commercial_partner_id", "in", customers]);
+
+        let amounts: Vec<f64> = payouts.iter().filter_map(|payout| payout.amount.to_f64()).collect();
         let since = payouts.iter().filter_map(|payout| payout.paid_on).min().unwrap_or_default();
-        let scope = [
-            json!(["date", ">=", since.to_string()]),
-            json!("|"),
-            json!(["partner_id", "=", false]),
-            of_customers.clone(),
-        ];
+        let scope = Scope { customers, amounts, since };
         let items = self.unmatched_items(&scope).await?;
         let payments = self.payouts_without_entry(&scope).await?;
         if items.is_empty() && payments.is_empty() {
             return Ok(Vec::new());
         }
-        let sales = self.api.search(SALE, json!([of_customers]), &["name"]).await?;
-        let items = items.iter().map(|item| UnassignedPayout::of_item(item, &sales));
-        let payments = payments.iter().map(|payment| UnassignedPayout::of_payment(payment, &sales));
+        let payees = items.iter().chain(&payments).filter_map(customer_of);
+        let customers: Vec<i64> = payees.chain(scope.customers).collect();
+        let sales = self.api.search(SALE, json!([[CUSTOMER, "in", customers]]), &["name"]).await?;
+        let items = items.iter().map(|item| UnassignedBooking::of_item(item, &sales));
+        let payments = payments.iter().map(|payment| UnassignedBooking::of_payment(payment, &sales));
         Ok(items.chain(payments).filter(|found| payouts.iter().any(|payout| found.may_be(payout))).collect())
     }
 
-    /// Outflows that are open, are booked straight to revenue, or pay a credit note of no sale or invoice.
-    async fn unmatched_items(&self, scope: &[Value]) -> Result<Vec<Json>, Failure> {
+    /// Outflows that are open, are booked straight to revenue or expenses, or pay a credit note of no sale or invoice.
+    async fn unmatched_items(&self, scope: &Scope) -> Result<Vec<Json>, Failure> {
         let unlinked_credit_note = json!([
             ["move_type", "=", "out_refund"],
             ["invoice_origin", "=", false],
             ["reversed_entry_id", "=", false]
         ]);
         let is_unmatched = [
+            json!("|"),
             json!(["account_id.account_type", "in", [RECEIVABLE, "income"]]),
+            // Card fees are expenses too, so an expense needs both the customer and the amount.
+            json!("&"),
+            json!("&"),
+            json!(["account_id.account_type", "=", "expense"]),
+            json!([CUSTOMER, "in", scope.customers]),
+            json!(["amount_currency", "in", scope.amounts]),
             json!("|"),
             json!(["reconciled", "=", false]),
             json!(["matched_credit_ids.credit_move_id.move_id", "any", unlinked_credit_note]),
         ];
-        let domain = [scope, &outflow_domain(), &is_unmatched].concat();
+        let domain = [scope.domain("amount_currency").as_slice(), &outflow_domain(), &is_unmatched].concat();
         let fields = json!({"move_name": {}, "name": {}, "ref": {}, "date": {}, "payment_id": {}, "amount_currency": {},
             "amount_residual_currency": {}, "partner_id": {"fields": {"commercial_partner_id": {}}}});
         Ok(self.read_nested(JOURNAL_ITEM, &domain.into(), &fields, None).await?.0)
     }
 
     /// Since Odoo 18 a payment can leave the journal entry to its statement line.
-    async fn payouts_without_entry(&self, scope: &[Value]) -> Result<Vec<Json>, Failure> {
+    async fn payouts_without_entry(&self, scope: &Scope) -> Result<Vec<Json>, Failure> {
         let lacks_entry = [
             json!(["partner_type", "=", "customer"]),
             json!(["payment_type", "=", "outbound"]),
@@ -138,7 +168,8 @@ impl Session<'_> {
         ];
         let fields = json!({"name": {}, "memo": {}, "date": {}, "amount": {},
             "partner_id": {"fields": {"commercial_partner_id": {}}}});
-        Ok(self.read_nested(PAYMENT, &[scope, &lacks_entry].concat().into(), &fields, None).await?.0)
+        let domain = [scope.domain("amount").as_slice(), &lacks_entry].concat();
+        Ok(self.read_nested(PAYMENT, &domain.into(), &fields, None).await?.0)
     }
 }
 
@@ -155,16 +186,17 @@ mod tests {
             (Some(7), 9, 11, "S1 S2", true),
             (Some(7), 5, 11, "S2", false),
             (Some(7), 5, 9, "", false),
-            (Some(8), 5, 11, "", false),
+            (Some(8), 5, 11, "", true),
+            (Some(8), 9, 11, "", false),
             (None, 5, 11, "", true),
             (None, 9, 11, "", false),
         ] {
-            let found = UnassignedPayout {
+            let found = UnassignedBooking {
                 customer,
                 amount: amount.into(),
                 day: march(day),
                 named_sales: named_sales.split_whitespace().map(str::to_owned).collect(),
-                ..UnassignedPayout::default()
+                ..UnassignedBooking::default()
             };
             assert_eq!(found.may_be(&payout), expected, "{found:?}");
         }

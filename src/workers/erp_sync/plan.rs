@@ -137,8 +137,9 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
         })
     };
     let is_compared = |name: &String| facts.payments.iter().any(|ours| ours.name == *name);
-    let other_payouts = sale.other_payouts.iter().filter(|payout| !payout.name.as_ref().is_some_and(is_compared));
-    let other_payouts = other_payouts.map(|payout| ComparedPayment {
+    let possible_duplicates =
+        sale.possible_duplicates.iter().filter(|payout| !payout.name.as_ref().is_some_and(is_compared));
+    let possible_duplicates = possible_duplicates.map(|payout| ComparedPayment {
         name: payout.number.clone(),
         shop: Decimal::ZERO,
         erp: payout.amount,
@@ -156,7 +157,7 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
         lines: lines.iter().filter(|line| !is_service(line)).map(goods).collect(),
         other_lines: others.filter(|(_, goods)| !goods.shipped.is_zero() || goods.open > Some(Decimal::ZERO)).collect(),
         books: sale.books.clone().map(|books| Books { to_invoice: books.to_invoice - never_invoiced, ..books }),
-        payments: facts.payments.iter().filter_map(payment).chain(other_payouts).collect(),
+        payments: facts.payments.iter().filter_map(payment).chain(possible_duplicates).collect(),
     }
 }
 

@@ -224,11 +224,15 @@ on_postgres! {
         firm.pay_out_by_hand(2, &format!("Refund of {}", sales[1]));
         is_reported_until("account.payment", "action_draft").await;
 
-        let debit = json!({"account_id": odoo.id("account_account WHERE account_type = 'income'"), "debit": 2});
-        let credit = json!({"account_id": odoo.id("account_account WHERE account_type = 'asset_cash'"), "credit": 2});
-        tenant.create("account.move", &json!({"line_ids": [[0, 0, debit], [0, 0, credit]]}));
-        tenant.press("account.move", "action_post");
-        is_reported_until("account.move", "button_draft").await;
+        let account = |kind: &str| odoo.id(&format!("account_account WHERE account_type = '{kind}'"));
+        let namesake = tenant.create("res.partner", &json!({"name": "Namesake"}));
+        for (kind, partner) in [("income", json!(false)), ("expense", json!(firm.customer())), ("asset_receivable", namesake)] {
+            let debit = json!({"account_id": account(kind), "partner_id": partner, "debit": 2});
+            let credit = json!({"account_id": account("asset_cash"), "credit": 2});
+            tenant.create("account.move", &json!({"line_ids": [[0, 0, debit], [0, 0, credit]]}));
+            tenant.press("account.move", "action_post");
+            is_reported_until("account.move", "button_draft").await;
+        }
 
         let rows = json!([[0, 0, {"name": "Refund", "price_unit": 3, "tax_ids": []}]]);
         tenant.create("account.move", &json!({"move_type": "out_refund", "partner_id": firm.customer(), "invoice_line_ids": rows}));
@@ -243,6 +247,18 @@ on_postgres! {
             odoo.database.execute(&format!("UPDATE public.account_payment SET state = 'in_process' WHERE id = {id}"));
             is_reported_until("account.payment", "action_draft").await;
         }
+    }
+
+    async fn payouts_of_one_settlement_are_no_duplicates_of_each_other(world: World) {
+        let firm = Firm::open(&world);
+        firm.connect(&["--pay-out-refunds"]);
+        let order_id = firm.sell("1", ON_ORDER).await;
+        for name in ["1", "2", "3"] {
+            firm.refund(&order_id, name, "2.00", 0).await;
+        }
+        firm.settle().await;
+        firm.expect("-2.00 draft, -2.00 draft, -2.00 draft | 41.65, -2.00, -2.00, -2.00", &[]);
+        assert!(!firm.failures().contains("may be that money"), "{}", firm.failures());
     }
 
     async fn a_credit_note_that_staff_pay_after_its_payout_is_an_issue(world: World) {

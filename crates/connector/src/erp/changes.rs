@@ -62,8 +62,8 @@ pub struct ChangedSale {
     pub invoiced_on_release: Decimal,
     /// The payments that the service has booked for it. `None` if they cannot be read.
     pub payments: Option<Vec<BookedPayment>>,
-    /// What may repeat a payout that the service has booked for it.
-    pub other_payouts: Vec<OtherPayout>,
+    /// Bookings by staff that may repeat a payout that the service has booked for it.
+    pub possible_duplicates: Vec<PossibleDuplicate>,
 }
 
 /// A payment that the service has booked, as the ERP has it now.
@@ -79,7 +79,7 @@ pub struct BookedPayment {
 
 /// Money that staff have paid to a customer, and have matched with no order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OtherPayout {
+pub struct PossibleDuplicate {
     /// Its number in the ERP.
     pub number: String,
     /// The name of the [`BookedPayment`] that includes it, if staff have given it such a memo.

@@ -1,7 +1,7 @@
 //! The booked payments and payouts of polled sales. Only the memo links a payment to its sale.
 
 use connector::Failure;
-use connector::erp::changes::{BookedPayment, OtherPayout};
+use connector::erp::changes::{BookedPayment, PossibleDuplicate};
 use connector::erp::value::id;
 use model::json::Json;
 use serde_json::json;
@@ -10,14 +10,14 @@ use crate::converge::figure;
 use crate::external_id::ExternalId;
 use crate::lookup::ids;
 use crate::payment::{NOT_POSTED, PAYMENT, booking_day, memo};
-use crate::unassigned::{SalePayout, UnassignedPayout};
+use crate::unassigned::{SalePayout, UnassignedBooking};
 use crate::{Session, state};
 
 /// The payments of a page of sales.
 pub(super) struct Payments {
     records: Vec<Json>,
     external_ids: Json,
-    unassigned: Vec<UnassignedPayout>,
+    unassigned: Vec<UnassignedBooking>,
 }
 
 impl Session<'_> {
@@ -42,7 +42,7 @@ impl Session<'_> {
         let external_ids = self.names_of(PAYMENT, &ids(&records)).await?;
         let payments = Payments { records, external_ids, unassigned: Vec::new() };
         let payouts: Vec<_> = sales.iter().flat_map(|sale| payments.payouts_of(sale, self.tenant)).collect();
-        Ok(Payments { unassigned: self.unassigned_payouts(&payouts).await?, ..payments })
+        Ok(Payments { unassigned: self.unassigned_bookings(&payouts).await?, ..payments })
     }
 }
 
@@ -75,13 +75,13 @@ impl Payments {
     }
 
     /// What may repeat one of the payouts that we have booked for the sale.
-    pub(super) fn unassigned_beside(&self, sale: &Json, tenant: &str) -> Vec<OtherPayout> {
+    pub(super) fn possible_duplicates(&self, sale: &Json, tenant: &str) -> Vec<PossibleDuplicate> {
         let payouts = self.payouts_of(sale, tenant);
         self.unassigned
             .iter()
             .filter(|found| found.payment.is_none_or(|payment| !self.is_our_payout(payment, sale, tenant)))
             .filter(|found| payouts.iter().any(|payout| found.may_be(payout)))
-            .map(|found| OtherPayout {
+            .map(|found| PossibleDuplicate {
                 number: found.number.clone(),
                 name: found.payment.and_then(|id| self.payout_name(id, sale)),
                 amount: found.amount,

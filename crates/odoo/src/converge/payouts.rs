@@ -98,10 +98,14 @@ impl Session<'_> {
                 memo(&sale.record, &payout_name(refund)),
             ));
         }
+        // All are checked before any is booked: `payments` lacks a new payout, so it would look like one by staff.
+        let mut checked = Vec::new();
         for payout in plan.payouts {
-            let Payout { refund, against, amount } = payout;
-            let name = payout_name(refund);
             let duplicates = self.possible_duplicates(&payout, sale, &payments).await?;
+            checked.push((payout, duplicates));
+        }
+        for (Payout { refund, against, amount }, duplicates) in checked {
+            let name = payout_name(refund);
             if !duplicates.is_empty() {
                 problems.add(format!(
                     "{amount:.digits$} {} of a refund are not booked as paid out, because {} may be that money; match \
@@ -137,7 +141,7 @@ impl Session<'_> {
         let payer = self.api.search("res.partner", payer, &["commercial_partner_id"]).await?;
         let customer = payer.first().and_then(|payer| linked_id(payer, "commercial_partner_id"));
         let payout = SalePayout { sale: sale.name(), customer, amount: payout.amount, paid_on };
-        let mut unassigned = self.unassigned_payouts(&[payout]).await?;
+        let mut unassigned = self.unassigned_bookings(&[payout]).await?;
         unassigned.retain(|found| match found.payment {
             Some(id) => payments.iter().all(|known| known.id != Some(id)),
             None => payments.iter().all(|known| known.item != found.item),
