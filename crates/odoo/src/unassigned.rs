@@ -8,7 +8,6 @@ use connector::Failure;
 use connector::erp::value::id;
 use model::json::Json;
 use rust_decimal::Decimal;
-use rust_decimal::prelude::ToPrimitive;
 use serde_json::{Value, json};
 
 use crate::converge::{JOURNAL_ITEM, RECEIVABLE, figure, has_number, outflow_domain};
@@ -90,7 +89,7 @@ fn customer_of(record: &Json) -> Option<i64> {
 /// Narrows a search to the bookings that can pass [`UnassignedBooking::may_be`].
 struct Scope {
     customers: Vec<i64>,
-    amounts: Vec<f64>,
+    amounts: Vec<String>,
     since: NaiveDate,
 }
 
@@ -116,7 +115,7 @@ impl Session<'_> {
         }
         let customers: Vec<i64> = payouts.iter().filter_map(|payout| payout.customer).collect();
 
-        let amounts: Vec<f64> = payouts.iter().filter_map(|payout| payout.amount.to_f64()).collect();
+        let amounts: Vec<String> = payouts.iter().map(|payout| payout.amount.to_string()).collect();
         let since = payouts.iter().filter_map(|payout| payout.paid_on).min().unwrap_or_default();
         let scope = Scope { customers, amounts, since };
         let items = self.unmatched_items(&scope).await?;
