@@ -34,13 +34,17 @@ pub fn driver(kind: &str) -> Option<Box<dyn Driver>> {
 
 /// What a tenant's ERP can do with an order after its export. Nothing, if there is no ERP yet.
 pub fn capabilities(db: &mut Db, tenant_id: &TenantId) -> Result<Capabilities, DbError> {
-    let driver = connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
-    Ok(driver.map(|driver| driver.capabilities()).unwrap_or_default())
+    let driver =
+        connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
+    Ok(driver
+        .map(|driver| driver.capabilities())
+        .unwrap_or_default())
 }
 
 /// Whether a tenant's ERP gets the order's current ledger with each attempt.
 pub fn follows_ledger(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
-    let driver = connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
+    let driver =
+        connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
     Ok(driver.is_some_and(|driver| driver.follows_ledger()))
 }
 
@@ -56,7 +60,10 @@ pub const SHOPS: &[&dyn ShopConnector] = &[&woocommerce::WooCommerce];
 /// The connector for shops of this kind.
 #[must_use]
 pub fn shop(kind: &str) -> Option<&'static dyn ShopConnector> {
-    SHOPS.iter().copied().find(|connector| connector.kind() == kind)
+    SHOPS
+        .iter()
+        .copied()
+        .find(|connector| connector.kind() == kind)
 }
 
 /// Opens the ERP gateway of a connection, with the driver of its kind.
@@ -69,8 +76,14 @@ impl Gateways {
     /// `timeout` covers one whole request. `allow_private` permits private addresses and `http://`.
     #[must_use]
     pub fn new(secrets: Secrets, timeout: Duration, allow_private: bool) -> Gateways {
-        let access = Access { client: http::Client::new(timeout, allow_private), secrets };
-        Gateways { access, drivers: drivers() }
+        let access = Access {
+            client: http::Client::new(timeout, allow_private),
+            secrets,
+        };
+        Gateways {
+            access,
+            drivers: drivers(),
+        }
     }
 
     /// Validates the settings and returns the gateway, without contacting the ERP.
@@ -79,9 +92,17 @@ impl Gateways {
     /// [`Failure::Misconfigured`], with a message that says what to change.
     pub fn open<'a>(&self, settings: impl Into<Settings<'a>>) -> Result<Box<dyn Gateway>, Failure> {
         let settings = settings.into();
-        let Some(driver) = self.drivers.iter().find(|driver| driver.name() == settings.kind) else {
+        let Some(driver) = self
+            .drivers
+            .iter()
+            .find(|driver| driver.name() == settings.kind)
+        else {
             let known: Vec<&str> = self.drivers.iter().map(|driver| driver.name()).collect();
-            let message = format!("unknown ERP kind '{}'; the supported kinds are {}", settings.kind, known.join(", "));
+            let message = format!(
+                "unknown ERP kind '{}'; the supported kinds are {}",
+                settings.kind,
+                known.join(", ")
+            );
             return Err(Failure::Misconfigured(message));
         };
         driver.open(settings, &self.access)

@@ -25,7 +25,10 @@ use cli::CliError;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
-#[command(version, about = "An order service with idempotent commands. Settings come from the environment and .env.")]
+#[command(
+    version,
+    about = "An order service with idempotent commands. Settings come from the environment and .env."
+)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -114,7 +117,9 @@ fn main() -> ExitCode {
 }
 
 fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
-    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+    error
+        .downcast_ref::<io::Error>()
+        .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
 fn run(command: Command) -> Result<ExitCode, CliError> {
@@ -147,7 +152,9 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Serve => serve(config)?,
         Command::Migrate(migrate) => return cli::migrate::run(&config, &migrate),
         Command::Backup { file } => cli::backup::backup(&config.database, &file)?,
-        Command::Restore { file, with_journal } => cli::backup::restore(&config.database, &file, with_journal)?,
+        Command::Restore { file, with_journal } => {
+            cli::backup::restore(&config.database, &file, with_journal)?
+        }
         Command::Restored => cli::backup::restored(&config.database)?,
         Command::Relay => relay(config)?,
         Command::Erp(command) => return cli::erp::run(&config, command),
@@ -159,7 +166,9 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Erase(args) => cli::erase::run(&config, &args)?,
         Command::Reindex => reindex(&config)?,
         Command::Key(command) => cli::key::run(&config, command)?,
-        Command::Openapi | Command::Settings => unreachable!("handled before the settings are read"),
+        Command::Openapi | Command::Settings => {
+            unreachable!("handled before the settings are read")
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -170,7 +179,9 @@ const OPEN_FILES: u64 = 16_384;
 /// Shells and containers often start with a soft limit of 1,024.
 fn raise_file_limit() {
     if let Ok(files @ ..OPEN_FILES) = rlimit::increase_nofile_limit(OPEN_FILES) {
-        log::warn!("this process may open {files} files; raise the limit to {OPEN_FILES} (ulimit -n)");
+        log::warn!(
+            "this process may open {files} files; raise the limit to {OPEN_FILES} (ulimit -n)"
+        );
     }
 }
 
@@ -178,10 +189,14 @@ fn raise_file_limit() {
 fn start(config: &Config) -> Result<Option<trace::Export>, CliError> {
     log::info!(version = VERSION, commit = COMMIT, database:% = config.database, tracing = config.tracing; "starting");
     raise_file_limit();
-    let export = config.tracing.then(trace::Export::start).transpose().unwrap_or_else(|error| {
-        log::warn!("tracing is off: {error}");
-        None
-    });
+    let export = config
+        .tracing
+        .then(trace::Export::start)
+        .transpose()
+        .unwrap_or_else(|error| {
+            log::warn!("tracing is off: {error}");
+            None
+        });
     app::wait_for_database(config)?;
     Ok(export)
 }
@@ -223,7 +238,11 @@ fn relay(config: Config) -> Result<(), CliError> {
 
 /// Runs `work`, then waits at most a second for blocking threads, which may be stuck on DNS.
 fn until_stopped(work: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
-    let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
+    let runtime = Arc::new(
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?,
+    );
     let result = actix_web::rt::System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(work);
     if let Some(runtime) = Arc::into_inner(runtime) {
         runtime.shutdown_timeout(Duration::from_secs(1));
@@ -258,12 +277,21 @@ fn reindex(config: &Config) -> Result<(), CliError> {
 
 fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
     let mut db = Db::open(&config.database)?;
-    if db::migrations_pending(&mut db).map_err(|error| format!("{error}; has 'order-service migrate' run?"))? {
-        return Err("the database has pending migrations; run 'order-service migrate' first".into());
+    if db::migrations_pending(&mut db)
+        .map_err(|error| format!("{error}; has 'order-service migrate' run?"))?
+    {
+        return Err(
+            "the database has pending migrations; run 'order-service migrate' first".into(),
+        );
     }
     if dry_run {
         for due in retention::due(&mut db)? {
-            let Due { tenant_id, keys, bodies, deliveries } = due;
+            let Due {
+                tenant_id,
+                keys,
+                bodies,
+                deliveries,
+            } = due;
             writeln!(
                 stdout(),
                 "{tenant_id}\t{keys} keys to delete\t{bodies} responses to delete\t{deliveries} webhook events to delete"
@@ -273,9 +301,10 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
     }
     if !force && retention::clock_may_have_jumped(&mut db)? {
         let now = db::rfc3339(db.now()?);
-        return Err(
-            format!("the cleanup is days overdue; if the database's time ({now}) is correct, add --force").into()
-        );
+        return Err(format!(
+            "the cleanup is days overdue; if the database's time ({now}) is correct, add --force"
+        )
+        .into());
     }
     let cleaner = Cleaner::new(Pool::single(&config.database, config.pool_timeout));
     let mut done: BTreeMap<TenantId, [usize; 3]> = BTreeMap::new();

@@ -232,7 +232,10 @@ impl Code {
     /// Looks up a code by its name.
     #[must_use]
     pub fn named(name: &str) -> Option<Code> {
-        CATALOGUE.iter().find(|entry| entry.name == name).map(|entry| entry.code)
+        CATALOGUE
+            .iter()
+            .find(|entry| entry.name == name)
+            .map(|entry| entry.code)
     }
 }
 
@@ -314,13 +317,19 @@ impl Problem {
             1 => "The body has 1 validation error.".to_owned(),
             n => format!("The body has {n} validation errors."),
         };
-        Problem { details: violations, ..Problem::new(Code::InvalidRequest, detail) }
+        Problem {
+            details: violations,
+            ..Problem::new(Code::InvalidRequest, detail)
+        }
     }
 
     /// Creates a 503 for a transient failure, with a `Retry-After` of `seconds`.
     #[must_use]
     pub fn unavailable(detail: impl Into<String>, seconds: u64) -> Problem {
-        Problem { after_seconds: Some(seconds), ..Problem::new(Code::ServiceUnavailable, detail) }
+        Problem {
+            after_seconds: Some(seconds),
+            ..Problem::new(Code::ServiceUnavailable, detail)
+        }
     }
 
     /// The HTTP status code.

@@ -38,7 +38,10 @@ use crate::store::order_check::Verdict;
 )]
 pub async fn get_order_check(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("orders:read")?;
-    reader.find(find, Code::OrderNotFound, "There is no order with this id.").await.map(json_response)
+    reader
+        .find(find, Code::OrderNotFound, "There is no order with this id.")
+        .await
+        .map(json_response)
 }
 
 error_responses! {
@@ -65,8 +68,12 @@ struct CheckView {
     links: Links,
 }
 
-const VERDICT: SchemaFn =
-    || one_of(Verdict::TEXTS, "The result. `accepted`: an operator has accepted the differences.");
+const VERDICT: SchemaFn = || {
+    one_of(
+        Verdict::TEXTS,
+        "The result. `accepted`: an operator has accepted the differences.",
+    )
+};
 const CHECKING: SchemaFn = || {
     let doc = "`interrupted`: the ERP is not being read, so the verdict may be out of date. `unsupported`: this kind \
         of ERP does not report its books.";
@@ -91,12 +98,15 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         checking: checking.as_str(),
         checked_at: check.checked_at.map(db::rfc3339),
         comparison: check.comparison.as_ref().map(Body::to_json),
-        links: Links::default().with("self", format!("{path}/check")).with("order", path),
+        links: Links::default()
+            .with("self", format!("{path}/check"))
+            .with("order", path),
     })))
 }
 
 fn example() -> Value {
-    let invoice = json!({"kind": "invoice", "number": "INV/2027/00017", "posted": true, "total": "35.91"});
+    let invoice =
+        json!({"kind": "invoice", "number": "INV/2027/00017", "posted": true, "total": "35.91"});
     json!({
         "orderId": ORDER_ID,
         "verdict": "differs",

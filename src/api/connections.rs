@@ -33,13 +33,25 @@ use crate::store::shop::{self, Intake, Shop};
 )]
 pub async fn list_connections(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("operations:read")?;
-    let read =
-        |db: &mut db::Db, tenant_id: &TenantId| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
+    let read = |db: &mut db::Db, tenant_id: &TenantId| {
+        Ok((
+            connection::all(db, tenant_id)?,
+            shop::of_tenant(db, tenant_id)?,
+        ))
+    };
     let (found, shops) = reader.query(read).await?;
-    let of = |destination| found.iter().find(|connection| connection.destination == destination);
-    let connections =
-        connection::listed_destinations(&found).map(|destination| view(destination, of(destination))).collect();
-    Ok(HttpResponse::Ok().json(Connections { connections, shops: shops.iter().map(view_shop).collect() }))
+    let of = |destination| {
+        found
+            .iter()
+            .find(|connection| connection.destination == destination)
+    };
+    let connections = connection::listed_destinations(&found)
+        .map(|destination| view(destination, of(destination)))
+        .collect();
+    Ok(HttpResponse::Ok().json(Connections {
+        connections,
+        shops: shops.iter().map(view_shop).collect(),
+    }))
 }
 
 error_responses! {
@@ -129,8 +141,12 @@ struct View {
     paused_since: Option<String>,
 }
 
-const WAY: SchemaFn =
-    || open_enum(Intake::TEXTS, "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.");
+const WAY: SchemaFn = || {
+    open_enum(
+        Intake::TEXTS,
+        "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.",
+    )
+};
 const STATE: SchemaFn = || {
     let doc = "`working`: healthy. `resting`: unavailable, with the circuit breaker open. `missing`: not configured, so \
         its messages stay queued.";
@@ -162,11 +178,17 @@ fn view(destination: Destination, connection: Option<&Connection>) -> View {
         destination: destination.to_string(),
         kind: connection.map(|connection| connection.kind.clone()),
         state: state.as_str(),
-        resting_since: unavailable.and_then(|connection| connection.circuit_open_since).map(db::rfc3339),
+        resting_since: unavailable
+            .and_then(|connection| connection.circuit_open_since)
+            .map(db::rfc3339),
         reason: unavailable.and_then(|connection| connection.pause_reason.clone()),
-        next_attempt_at: unavailable.and_then(|connection| connection.paused_until).map(db::rfc3339),
+        next_attempt_at: unavailable
+            .and_then(|connection| connection.paused_until)
+            .map(db::rfc3339),
         poll_fault: connection.and_then(|connection| connection.poll_error.clone()),
-        paused_since: connection.and_then(|connection| connection.paused_at).map(db::rfc3339),
+        paused_since: connection
+            .and_then(|connection| connection.paused_at)
+            .map(db::rfc3339),
     }
 }
 

@@ -16,21 +16,31 @@ pub(super) fn configure(config: &mut web::ServiceConfig) {
     config
         .app_data(Data::new(OnceLock::<EncodedSpec>::new()))
         .route("/", web::get().to(async || Redirect::to("/docs/")))
-        .route("/docs", web::get().to(async || Redirect::to("/docs/").permanent()))
-        .route("/docs/swagger-initializer.js", web::get().to(swagger_initializer))
+        .route(
+            "/docs",
+            web::get().to(async || Redirect::to("/docs/").permanent()),
+        )
+        .route(
+            "/docs/swagger-initializer.js",
+            web::get().to(swagger_initializer),
+        )
         .route("/docs/{file:.*}", web::get().to(swagger_file));
 }
 
 async fn swagger_initializer() -> HttpResponse {
-    HttpResponse::Ok().content_type("text/javascript").body(include_str!("openapi/swagger-initializer.js"))
+    HttpResponse::Ok()
+        .content_type("text/javascript")
+        .body(include_str!("openapi/swagger-initializer.js"))
 }
 
 /// Serves a static file of Swagger UI. The crate's own actix service would copy the file, up to
 /// 1.5 MB, for every request.
 async fn swagger_file(name: web::Path<String>) -> Result<HttpResponse, ApiError> {
     let config = Arc::new(utoipa_swagger_ui::Config::from("/openapi.json"));
-    let file = utoipa_swagger_ui::serve(&name, config).expect("the configuration serializes to JSON");
-    let file = file.ok_or_else(|| Problem::new(Code::RouteNotFound, "Swagger UI has no such file."))?;
+    let file =
+        utoipa_swagger_ui::serve(&name, config).expect("the configuration serializes to JSON");
+    let file =
+        file.ok_or_else(|| Problem::new(Code::RouteNotFound, "Swagger UI has no such file."))?;
     let bytes = match file.bytes {
         Cow::Borrowed(bytes) => Bytes::from_static(bytes),
         Cow::Owned(bytes) => Bytes::from(bytes),

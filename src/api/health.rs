@@ -34,7 +34,10 @@ impl_schema!(Alive, "Liveness", |_| object(
 
 struct Ready;
 impl_schema!(Ready, "Readiness", |_| {
-    object("The service is ready.", [("status", one_of(&["ready"], "Always `ready`.").into())])
+    object(
+        "The service is ready.",
+        [("status", one_of(&["ready"], "Always `ready`.").into())],
+    )
 });
 
 error_responses! {
@@ -56,12 +59,20 @@ error_responses! {
     ),
     security(()),
 )]
-pub async fn readiness(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpResponse, ApiError> {
+pub async fn readiness(
+    request: HttpRequest,
+    state: web::Data<AppState>,
+) -> Result<HttpResponse, ApiError> {
     state.readiness.respond(&request).await
 }
 
 /// Registers both probes on the metrics server, which is the only server of a standalone relay.
 pub fn configure_probes(config: &mut web::ServiceConfig, readiness: web::Data<Readiness>) {
-    let ready = async |request: HttpRequest, readiness: web::Data<Readiness>| readiness.respond(&request).await;
-    config.app_data(readiness).route("/healthz", web::get().to(liveness)).route("/readyz", web::get().to(ready));
+    let ready = async |request: HttpRequest, readiness: web::Data<Readiness>| {
+        readiness.respond(&request).await
+    };
+    config
+        .app_data(readiness)
+        .route("/healthz", web::get().to(liveness))
+        .route("/readyz", web::get().to(ready));
 }

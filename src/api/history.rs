@@ -43,15 +43,22 @@ use crate::store::shipment::Shipment;
 pub async fn get_order_history(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("operations:read")?;
     let find = |db: &mut db::Db, tenant_id: &TenantId, order_id: &OrderId| {
-        let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
+        let Some(events) = history::of_order(db, tenant_id, order_id)? else {
+            return Ok(None);
+        };
         let path = order_path(order_id);
         Ok(Some(to_json(&HistoryView {
-            links: Links::default().with("self", format!("{path}/history")).with("order", path),
+            links: Links::default()
+                .with("self", format!("{path}/history"))
+                .with("order", path),
             order_id: order_id.to_string(),
             events: events.into_iter().map(EventView::from).collect(),
         })))
     };
-    reader.find(find, Code::OrderNotFound, "There is no order with this id.").await.map(json_response)
+    reader
+        .find(find, Code::OrderNotFound, "There is no order with this id.")
+        .await
+        .map(json_response)
 }
 
 error_responses! {
@@ -232,42 +239,154 @@ const REFUNDED: SchemaFn = || schemas::decimal_text("The amount refunded.");
 
 impl From<Event> for EventView {
     fn from(event: Event) -> EventView {
-        let view = EventView { at: db::rfc3339(event.at), operation_id: event.operation_id, ..EventView::default() };
+        let view = EventView {
+            at: db::rfc3339(event.at),
+            operation_id: event.operation_id,
+            ..EventView::default()
+        };
         match event.data {
-            EventData::Command { name, client_id, status, error } => {
-                let command = Some(CommandView { name, status: status.as_str(), error });
-                EventView { by: Some(client_id), command, ..view }
+            EventData::Command {
+                name,
+                client_id,
+                status,
+                error,
+            } => {
+                let command = Some(CommandView {
+                    name,
+                    status: status.as_str(),
+                    error,
+                });
+                EventView {
+                    by: Some(client_id),
+                    command,
+                    ..view
+                }
             }
-            EventData::Payment { payment_id, client_id, payment } => {
+            EventData::Payment {
+                payment_id,
+                client_id,
+                payment,
+            } => {
                 let amount = payment.amount.normalize().to_string();
-                let Payment { currency, method, reference, .. } = payment;
-                let payment = Some(PaymentView { payment_id, amount, currency, method, reference });
-                EventView { by: Some(client_id), payment, ..view }
+                let Payment {
+                    currency,
+                    method,
+                    reference,
+                    ..
+                } = payment;
+                let payment = Some(PaymentView {
+                    payment_id,
+                    amount,
+                    currency,
+                    method,
+                    reference,
+                });
+                EventView {
+                    by: Some(client_id),
+                    payment,
+                    ..view
+                }
             }
-            EventData::Refund { refund_id, client_id, refund } => {
+            EventData::Refund {
+                refund_id,
+                client_id,
+                refund,
+            } => {
                 let amount = refund.amount.normalize().to_string();
-                let Refund { currency, external_refund_id, reason, .. } = refund;
-                let refund = Some(RefundView { refund_id, amount, currency, external_refund_id, reason });
-                EventView { by: Some(client_id), refund, ..view }
+                let Refund {
+                    currency,
+                    external_refund_id,
+                    reason,
+                    ..
+                } = refund;
+                let refund = Some(RefundView {
+                    refund_id,
+                    amount,
+                    currency,
+                    external_refund_id,
+                    reason,
+                });
+                EventView {
+                    by: Some(client_id),
+                    refund,
+                    ..view
+                }
             }
-            EventData::Shipment { shipment_id, client_id, shipment } => {
-                let Shipment { external_shipment_id, carrier, tracking_number, .. } = shipment;
-                let shipment = Some(ShipmentView { shipment_id, external_shipment_id, carrier, tracking_number });
-                EventView { by: Some(client_id), shipment, ..view }
+            EventData::Shipment {
+                shipment_id,
+                client_id,
+                shipment,
+            } => {
+                let Shipment {
+                    external_shipment_id,
+                    carrier,
+                    tracking_number,
+                    ..
+                } = shipment;
+                let shipment = Some(ShipmentView {
+                    shipment_id,
+                    external_shipment_id,
+                    carrier,
+                    tracking_number,
+                });
+                EventView {
+                    by: Some(client_id),
+                    shipment,
+                    ..view
+                }
             }
-            EventData::Mail { message_id, client_id, template, status } => {
-                let mail = Some(MailView { message_id, template, status: status.as_str() });
-                EventView { by: Some(client_id), mail, ..view }
+            EventData::Mail {
+                message_id,
+                client_id,
+                template,
+                status,
+            } => {
+                let mail = Some(MailView {
+                    message_id,
+                    template,
+                    status: status.as_str(),
+                });
+                EventView {
+                    by: Some(client_id),
+                    mail,
+                    ..view
+                }
             }
-            EventData::Attempt { kind, number, ended_at, outcome, detail } => {
+            EventData::Attempt {
+                kind,
+                number,
+                ended_at,
+                outcome,
+                detail,
+            } => {
                 let ended_at = ended_at.map(db::rfc3339);
                 let outcome = outcome.map(Outcome::as_str);
-                let attempt = Some(AttemptView { message: kind.as_str(), number, ended_at, outcome, detail });
+                let attempt = Some(AttemptView {
+                    message: kind.as_str(),
+                    number,
+                    ended_at,
+                    outcome,
+                    detail,
+                });
                 EventView { attempt, ..view }
             }
-            EventData::Decision(Decision { client_id, decision, reason, erp_reference, .. }) => {
-                let decision = Some(DecisionView { decision, reason, erp_reference });
-                EventView { by: Some(client_id), decision, ..view }
+            EventData::Decision(Decision {
+                client_id,
+                decision,
+                reason,
+                erp_reference,
+                ..
+            }) => {
+                let decision = Some(DecisionView {
+                    decision,
+                    reason,
+                    erp_reference,
+                });
+                EventView {
+                    by: Some(client_id),
+                    decision,
+                    ..view
+                }
             }
         }
     }

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::annotations::errors::error_responses;
-use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::examples::{
+    OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result,
+};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, open_enum, open_enum_or_null};
 use super::http::error::ApiError;
@@ -54,7 +56,11 @@ use crate::store::order::{self, order_path};
 pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("operations:read")?;
     let query = Query::parse(&reader.request, Paging::ALL).validate()?;
-    let page = reader.query(move |db, tenant_id| Ok(to_json(&db.snapshot(|db| read_page(db, tenant_id, &query))?)));
+    let page = reader.query(move |db, tenant_id| {
+        Ok(to_json(
+            &db.snapshot(|db| read_page(db, tenant_id, &query))?,
+        ))
+    });
     Ok(json_response(page.await?))
 }
 
@@ -190,8 +196,12 @@ const REASON: SchemaFn = || {
     let doc = "`refused`: the ERP rejected the order. `unresolved`: the outcome is unknown, or retries have stopped.";
     open_enum(Reason::TEXTS, doc)
 };
-const OUTCOME: SchemaFn =
-    || open_enum_or_null(Outcome::TEXTS, "The outcome of the last attempt, or `null` if there was none.");
+const OUTCOME: SchemaFn = || {
+    open_enum_or_null(
+        Outcome::TEXTS,
+        "The outcome of the last attempt, or `null` if there was none.",
+    )
+};
 const LINKS: SchemaFn = || schemas::links(&["operation", "order"]);
 
 /// A page of issues, newest first.
@@ -210,21 +220,38 @@ struct Page {
 
 fn read_page(db: &mut Db, tenant_id: &TenantId, query: &Query) -> Result<Page, DbError> {
     let cursor = query.cursor();
-    let after = cursor.as_ref().map(|cursor| (cursor.created_at, cursor.id.as_str()));
+    let after = cursor
+        .as_ref()
+        .map(|cursor| (cursor.created_at, cursor.id.as_str()));
     let mut entries = issues::list(db, tenant_id, after, query.limit() + 1)?;
     let (messages, _) = issues::split(entries.clone());
     let ids: Vec<&OrderId> = messages.iter().map(|message| &message.order_id).collect();
     let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
     let names = names(db, tenant_id, &ids[..fit])?;
-    let limit = i64::try_from(fit).ok().filter(|_| fit < ids.len()).unwrap_or(query.limit());
+    let limit = i64::try_from(fit)
+        .ok()
+        .filter(|_| fit < ids.len())
+        .unwrap_or(query.limit());
     let cursor_of = |entry: &issues::OpenIssue| {
         let (created_at, id) = entry.position();
-        Cursor { created_at, id: id.to_owned() }
+        Cursor {
+            created_at,
+            id: id.to_owned(),
+        }
     };
-    let next_cursor = Cursor::cut(&mut entries, limit, cursor_of).as_ref().map(Cursor::encode);
+    let next_cursor = Cursor::cut(&mut entries, limit, cursor_of)
+        .as_ref()
+        .map(Cursor::encode);
     let (messages, shop_entries) = issues::split(entries);
-    let stuck = messages.into_iter().map(|message| view(&names, message)).collect();
-    Ok(Page { stuck, next_cursor, deliveries: shop_entries.into_iter().map(view_shop_event).collect() })
+    let stuck = messages
+        .into_iter()
+        .map(|message| view(&names, message))
+        .collect();
+    Ok(Page {
+        stuck,
+        next_cursor,
+        deliveries: shop_entries.into_iter().map(view_shop_event).collect(),
+    })
 }
 
 fn view_shop_event(entry: ShopIssues) -> ShopEventView {
@@ -247,7 +274,11 @@ fn view_shop_event(entry: ShopIssues) -> ShopEventView {
 type Names = (String, Option<String>);
 
 /// Loads the [`Names`] of orders, by order id.
-fn names(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<HashMap<OrderId, Names>, DbError> {
+fn names(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    ids: &[&OrderId],
+) -> Result<HashMap<OrderId, Names>, DbError> {
     let excerpt = excerpt(db);
     let found: Vec<(OrderId, String, String)> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
@@ -255,13 +286,22 @@ fn names(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<HashMap<
         .select((orders::order_id, orders::reference, excerpt)))
         .load(conn))?;
     let named = found.into_iter().map(|(order_id, reference, document)| {
-        Ok((order_id, (reference, order::read::<Order>(&document)?.external_order_number)))
+        Ok((
+            order_id,
+            (
+                reference,
+                order::read::<Order>(&document)?.external_order_number,
+            ),
+        ))
     });
     named.collect()
 }
 
 fn view(names: &HashMap<OrderId, Names>, dead_letter: DeadLetter) -> View {
-    let (reference, external_order_number) = names.get(&dead_letter.order_id).cloned().unwrap_or_default();
+    let (reference, external_order_number) = names
+        .get(&dead_letter.order_id)
+        .cloned()
+        .unwrap_or_default();
     let links = Links::default()
         .with("operation", operation_path(&dead_letter.operation_id))
         .with("order", order_path(&dead_letter.order_id));

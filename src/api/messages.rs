@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::annotations::errors::error_responses;
-use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::examples::{
+    OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result,
+};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of, open_enum};
 use super::http::error::ApiError;
@@ -54,7 +56,10 @@ use crate::store::order::order_path;
     ),
     security(("apiKey" = ["messages:write"])),
 )]
-pub async fn send_message(app: Data<AppState>, request: Idempotent<SendMessage>) -> Result<CommandResponse, ApiError> {
+pub async fn send_message(
+    app: Data<AppState>,
+    request: Idempotent<SendMessage>,
+) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
 
@@ -72,7 +77,13 @@ pub async fn send_message(app: Data<AppState>, request: Idempotent<SendMessage>)
 )]
 pub async fn get_message(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("messages:read")?;
-    let message = reader.find(mail::find, Code::MessageNotFound, "There is no message with this id.").await?;
+    let message = reader
+        .find(
+            mail::find,
+            Code::MessageNotFound,
+            "There is no message with this id.",
+        )
+        .await?;
     Ok(HttpResponse::Ok().json(MessageView {
         links: Links::default()
             .with("self", message_path(&message.message_id))
@@ -136,7 +147,12 @@ const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
 const EXAMPLE_ID: &str = "msg_019adb5a34c27f10b6c9f1b0d5a1e9c4";
 
 fn result_example() -> Value {
-    command_result("processing", "messageId", EXAMPLE_ID, &message_path(EXAMPLE_ID))
+    command_result(
+        "processing",
+        "messageId",
+        EXAMPLE_ID,
+        &message_path(EXAMPLE_ID),
+    )
 }
 
 fn message_example() -> Value {

@@ -12,8 +12,8 @@ use super::annotations::headers::{self, ResponseHeader};
 use super::annotations::schemas::Schemas;
 use super::policy::{self, Policy};
 use super::{
-    checks, connections, health, history, issues, messages, operations, orders, payments, refunds, reservations,
-    shipments, shops, stock,
+    checks, connections, health, history, issues, messages, operations, orders, payments, refunds,
+    reservations, shipments, shops, stock,
 };
 use crate::commands::{SPECS, Spec};
 use crate::config::Config;
@@ -92,8 +92,14 @@ pub fn spec(config: &Config) -> Value {
     let ttl = describe_setting(config.response_ttl, defaults.response_ttl);
     let introduction = include_str!("openapi/introduction.md")
         .replace("{ttl}", &ttl)
-        .replace("{key_retention}", &describe_setting(config.key_retention, defaults.key_retention))
-        .replace("{wait_limit}", &describe_setting(config.wait_limit, defaults.wait_limit));
+        .replace(
+            "{key_retention}",
+            &describe_setting(config.key_retention, defaults.key_retention),
+        )
+        .replace(
+            "{wait_limit}",
+            &describe_setting(config.wait_limit, defaults.wait_limit),
+        );
 
     // The rest works on JSON: utoipa's types can neither order examples nor make an `IntoParams`
     // parameter a reference.
@@ -103,7 +109,11 @@ pub fn spec(config: &Config) -> Value {
     let reads = reads_by_parameter(&spec);
     for command in SPECS {
         let operation = &mut spec["paths"][command.route][command.method.as_str().to_lowercase()];
-        assert!(operation.is_object(), "the command {} has no annotated handler", command.name);
+        assert!(
+            operation.is_object(),
+            "the command {} has no annotated handler",
+            command.name
+        );
         document_idempotency(operation, command, &ttl);
         document_successes(operation, &reads);
     }
@@ -127,13 +137,18 @@ fn with_components(mut spec: utoipa::openapi::OpenApi) -> utoipa::openapi::OpenA
 }
 
 fn api_key_scheme() -> SecurityScheme {
-    let scopes: Vec<String> = SCOPES.iter().map(|(scope, meaning)| format!("- `{scope}`: {meaning}")).collect();
+    let scopes: Vec<String> = SCOPES
+        .iter()
+        .map(|(scope, meaning)| format!("- `{scope}`: {meaning}"))
+        .collect();
     let description = format!(
         "An API key from `order-service key add`. It is checked on every request, including replays. A revoked key \
          stops working within one second. Scopes:\n\n{}",
         scopes.join("\n")
     );
-    let scheme = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format("osk_ and 64 hexadecimal digits");
+    let scheme = HttpBuilder::new()
+        .scheme(HttpAuthScheme::Bearer)
+        .bearer_format("osk_ and 64 hexadecimal digits");
     SecurityScheme::Http(scheme.description(Some(description)).build())
 }
 
@@ -148,7 +163,8 @@ fn document_idempotency(operation: &mut Value, command: &Spec, ttl: &str) {
     append_paragraph(operation, &paragraph);
     if command.body_may_be_empty {
         operation["requestBody"]["required"] = false.into();
-        operation["requestBody"]["description"] = "An empty body, with any `Content-Type`, is the same as `{}`.".into();
+        operation["requestBody"]["description"] =
+            "An empty body, with any `Content-Type`, is the same as `{}`.".into();
     }
 
     // Swagger UI shows the first example, and utoipa sorts them by name.
@@ -160,9 +176,12 @@ fn document_idempotency(operation: &mut Value, command: &Spec, ttl: &str) {
         examples.shift_insert(0, conflict.to_owned(), example);
     }
 
-    let examples =
-        values(&operation["responses"]).map(|response| &response["content"]["application/problem+json"]["examples"]);
-    let own_codes = examples.filter_map(Value::as_object).flat_map(Map::keys).filter_map(|name| Code::named(name));
+    let examples = values(&operation["responses"])
+        .map(|response| &response["content"]["application/problem+json"]["examples"]);
+    let own_codes = examples
+        .filter_map(Value::as_object)
+        .flat_map(Map::keys)
+        .filter_map(|name| Code::named(name));
     let stored: Vec<Code> = [Code::InvalidRequest]
         .into_iter()
         .chain(own_codes)
@@ -175,13 +194,21 @@ fn document_idempotency(operation: &mut Value, command: &Spec, ttl: &str) {
 /// take one of the response's fields as their path parameter.
 fn document_successes(operation: &mut Value, reads: &[(String, String)]) {
     for status in ["200", "201"] {
-        let Some(response) = operation["responses"].get_mut(status) else { continue };
+        let Some(response) = operation["responses"].get_mut(status) else {
+            continue;
+        };
         let location = (status == "201").then_some(ResponseHeader::Location);
-        for header in location.into_iter().chain(ResponseHeader::OF_STORED_RESPONSE) {
+        for header in location
+            .into_iter()
+            .chain(ResponseHeader::OF_STORED_RESPONSE)
+        {
             response["headers"][header.as_str()] = json!(header.reference());
         }
         for (parameter, read) in reads {
-            if response["content"]["application/json"]["example"].get(parameter).is_some() {
+            if response["content"]["application/json"]["example"]
+                .get(parameter)
+                .is_some()
+            {
                 let parameters = json!({ parameter: format!("$response.body#/{parameter}") });
                 response["links"][read] = json!({ "operationId": read, "parameters": parameters });
             }
@@ -193,9 +220,17 @@ fn document_successes(operation: &mut Value, reads: &[(String, String)]) {
 fn reads_by_parameter(spec: &Value) -> Vec<(String, String)> {
     let read = |(path, item): (&String, &Value)| {
         let (parameter, _) = path.split_once('{')?.1.split_once('}')?;
-        Some((parameter.to_owned(), item["get"]["operationId"].as_str()?.to_owned()))
+        Some((
+            parameter.to_owned(),
+            item["get"]["operationId"].as_str()?.to_owned(),
+        ))
     };
-    spec["paths"].as_object().into_iter().flatten().filter_map(read).collect()
+    spec["paths"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(read)
+        .collect()
 }
 
 /// Names the required scope, which Swagger UI does not show for bearer keys; adds `X-Trace-Id`; and
@@ -205,11 +240,23 @@ fn document_common_parts(operation: &mut Value, shared_parameters: &Value) {
         let paragraph = format!("Requires the scope `{scope}`.");
         append_paragraph(operation, &paragraph);
     }
-    for response in values_mut(&mut operation["responses"]).filter(|response| response.get("$ref").is_none()) {
-        response["headers"][ResponseHeader::TraceId.as_str()] = json!(ResponseHeader::TraceId.reference());
+    for response in
+        values_mut(&mut operation["responses"]).filter(|response| response.get("$ref").is_none())
+    {
+        response["headers"][ResponseHeader::TraceId.as_str()] =
+            json!(ResponseHeader::TraceId.reference());
     }
-    for parameter in operation.get_mut("parameters").and_then(Value::as_array_mut).into_iter().flatten() {
-        let shared = shared_parameters.as_object().into_iter().flatten().find(|(_, shared)| *shared == &*parameter);
+    for parameter in operation
+        .get_mut("parameters")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
+        let shared = shared_parameters
+            .as_object()
+            .into_iter()
+            .flatten()
+            .find(|(_, shared)| *shared == &*parameter);
         if let Some((name, _)) = shared {
             *parameter = json!({ "$ref": format!("#/components/parameters/{name}") });
         }
@@ -240,5 +287,12 @@ fn describe_setting(value: Duration, default: Duration) -> String {
         (seconds @ 1.., 0) if seconds % DAY == 0 => format!("{} days", seconds / DAY),
         _ => humantime::format_duration(value).to_string(),
     };
-    format!("{duration} {}", if value == default { "by default" } else { "on this server" })
+    format!(
+        "{duration} {}",
+        if value == default {
+            "by default"
+        } else {
+            "on this server"
+        }
+    )
 }

@@ -14,7 +14,9 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::annotations::errors::error_responses;
-use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::examples::{
+    OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result,
+};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of};
 use super::http::error::ApiError;
@@ -101,7 +103,11 @@ pub async fn get_operation(reader: Reader) -> Result<HttpResponse, ApiError> {
         if !row.status.is_final() {
             // The attempts can take 100 kB, and thousands of requests may be waiting.
             drop(delivery);
-            let change = reader.state.watch.changed(&reader.caller.tenant_id, &row.operation_id, row.updated_at);
+            let change = reader.state.watch.changed(
+                &reader.caller.tenant_id,
+                &row.operation_id,
+                row.updated_at,
+            );
             let _ = tokio::time::timeout(wait, change).await;
             reader.reauthenticate().await?;
             (row, delivery) = load(&reader).await?;
@@ -142,18 +148,31 @@ pub async fn list_operations(reader: Reader) -> Result<HttpResponse, ApiError> {
     let mut query = Query::parse(&reader.request, OperationFilters::ALL);
     let (command, key) = (query.text("command"), query.text("idempotencyKey"));
     if key.is_some() && command.is_none() {
-        query.reject("command", "Required", "idempotencyKey requires a command, such as orders.create.");
+        query.reject(
+            "command",
+            "Required",
+            "idempotencyKey requires a command, such as orders.create.",
+        );
     }
     let query = query.validate()?;
     let caller = &reader.caller;
     // Keys are scoped to a client, so this finds only the caller's own operation.
     let of_key = query.text("command").zip(query.text("idempotencyKey"));
-    let operation_id =
-        of_key.map(|(command, key)| claim::operation_id(&caller.tenant_id, &caller.client_id, command, key));
+    let operation_id = of_key.map(|(command, key)| {
+        claim::operation_id(&caller.tenant_id, &caller.client_id, command, key)
+    });
     let sees_all = caller.has_scope(READ_ALL_SCOPE) && operation_id.is_none();
     let client_id = (!sees_all).then(|| caller.client_id.clone());
     let page = reader.query(move |db, tenant_id| {
-        let page = db.snapshot(|db| read_page(db, tenant_id, client_id.as_deref(), operation_id.as_deref(), &query))?;
+        let page = db.snapshot(|db| {
+            read_page(
+                db,
+                tenant_id,
+                client_id.as_deref(),
+                operation_id.as_deref(),
+                &query,
+            )
+        })?;
         Ok(to_json(&page))
     });
     Ok(json_response(page.await?))
@@ -353,12 +372,13 @@ impl Row {
     fn view(self, delivery: Option<Delivery>) -> OperationView {
         // A final operation can have a message that was never attempted, if its tenant had no ERP.
         // Hide that message.
-        let (erp, mail, shop) = match delivery.filter(|delivery| !self.status.is_final() || !delivery.is_untouched()) {
-            Some(Delivery::Erp(erp)) => (Some(erp), None, None),
-            Some(Delivery::Mail(mail)) => (None, Some(mail), None),
-            Some(Delivery::Shop(shop)) => (None, None, Some(shop)),
-            None => (None, None, None),
-        };
+        let (erp, mail, shop) =
+            match delivery.filter(|delivery| !self.status.is_final() || !delivery.is_untouched()) {
+                Some(Delivery::Erp(erp)) => (Some(erp), None, None),
+                Some(Delivery::Mail(mail)) => (None, Some(mail), None),
+                Some(Delivery::Shop(shop)) => (None, None, Some(shop)),
+                None => (None, None, None),
+            };
         let mut links = Links::default().with("self", operation_path(&self.operation_id));
         if let Some(order_id) = &self.order_id {
             links = links.with("order", order_path(order_id));
@@ -386,14 +406,20 @@ impl Row {
 
 async fn load(reader: &Reader) -> Result<(Row, Option<Delivery>), ApiError> {
     const NOT_FOUND: &str = "There is no operation with this id.";
-    let found = reader.find(find, Code::OperationNotFound, NOT_FOUND).await?;
+    let found = reader
+        .find(find, Code::OperationNotFound, NOT_FOUND)
+        .await?;
     if found.0.client_id == reader.caller.client_id || reader.caller.has_scope(READ_ALL_SCOPE) {
         return Ok(found);
     }
     Err(Problem::new(Code::OperationNotFound, NOT_FOUND).into())
 }
 
-fn find(db: &mut Db, tenant_id: &TenantId, operation_id: &str) -> Result<Option<(Row, Option<Delivery>)>, DbError> {
+fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_id: &str,
+) -> Result<Option<(Row, Option<Delivery>)>, DbError> {
     db.snapshot(|db| {
         let row = on_db!(&mut *db, conn => operations::table
             .find((tenant_id, operation_id))
@@ -415,9 +441,20 @@ fn read_page(
 ) -> Result<Page, DbError> {
     let is_unresolved = query.text("status") == Some(Status::Unresolved.as_str());
     let has_index = is_unresolved || operation_id.is_some();
-    let is_search = client_id.or(query.text("command")).or(query.text("status")).is_some();
-    let end = if is_search && !has_index { scan_limit(db, tenant_id, query)? } else { None };
-    let selected = if is_unresolved { unresolved_ids(db, tenant_id)? } else { None };
+    let is_search = client_id
+        .or(query.text("command"))
+        .or(query.text("status"))
+        .is_some();
+    let end = if is_search && !has_index {
+        scan_limit(db, tenant_id, query)?
+    } else {
+        None
+    };
+    let selected = if is_unresolved {
+        unresolved_ids(db, tenant_id)?
+    } else {
+        None
+    };
     let mut operations = on_db!(&mut *db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
@@ -442,15 +479,24 @@ fn read_page(
         Unprepared(rows.order(newest_first).limit(query.limit() + 1)).load::<Row>(conn)
     })?;
     let next_cursor = query
-        .truncate(&mut operations, |row| Cursor { created_at: row.created_at, id: row.operation_id.clone() })
+        .truncate(&mut operations, |row| Cursor {
+            created_at: row.created_at,
+            id: row.operation_id.clone(),
+        })
         .or(end.as_ref().map(Cursor::encode));
-    let ids: Vec<&str> = operations.iter().map(|row| row.operation_id.as_str()).collect();
+    let ids: Vec<&str> = operations
+        .iter()
+        .map(|row| row.operation_id.as_str())
+        .collect();
     let mut deliveries = delivery::of_operations(db, tenant_id, &ids)?;
     let view = |row: Row| {
         let delivery = deliveries.remove(&row.operation_id);
         row.view(delivery)
     };
-    Ok(Page { operations: operations.into_iter().map(view).collect(), next_cursor })
+    Ok(Page {
+        operations: operations.into_iter().map(view).collect(),
+        next_cursor,
+    })
 }
 
 /// Always true. PostgreSQL uses the partial index `operations_by_time` only for a query that

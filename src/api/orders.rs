@@ -17,10 +17,13 @@ use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder};
 use utoipa::{PartialSchema, ToSchema};
 
 use super::annotations::errors::error_responses;
-use super::annotations::examples::{self, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP};
+use super::annotations::examples::{
+    self, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP,
+};
 use super::annotations::headers::{IdempotencyHeaders, PreconditionHeaders};
 use super::annotations::schemas::{
-    SchemaFn, Schemas, command_schemas, decimal_text, impl_schema, links, nullable_text, object, one_of,
+    SchemaFn, Schemas, command_schemas, decimal_text, impl_schema, links, nullable_text, object,
+    one_of,
 };
 use super::balance::{self, BalanceView};
 use super::http::error::ApiError;
@@ -81,7 +84,10 @@ use crate::store::shipment::{self, ShipmentRow};
     ),
     security(("apiKey" = ["orders:write"])),
 )]
-pub async fn create_order(app: Data<AppState>, request: Idempotent<CreateOrder>) -> Result<CommandResponse, ApiError> {
+pub async fn create_order(
+    app: Data<AppState>,
+    request: Idempotent<CreateOrder>,
+) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
 
@@ -135,7 +141,10 @@ pub async fn create_order(app: Data<AppState>, request: Idempotent<CreateOrder>)
     ),
     security(("apiKey" = ["orders:write"])),
 )]
-pub async fn put_order(app: Data<AppState>, request: Idempotent<PutOrder>) -> Result<CommandResponse, ApiError> {
+pub async fn put_order(
+    app: Data<AppState>,
+    request: Idempotent<PutOrder>,
+) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
 
@@ -165,7 +174,10 @@ pub async fn put_order(app: Data<AppState>, request: Idempotent<PutOrder>) -> Re
     ),
     security(("apiKey" = ["orders:write"])),
 )]
-pub async fn cancel_order(app: Data<AppState>, request: Idempotent<CancelOrder>) -> Result<CommandResponse, ApiError> {
+pub async fn cancel_order(
+    app: Data<AppState>,
+    request: Idempotent<CancelOrder>,
+) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
 
@@ -205,10 +217,14 @@ pub async fn cancel_order(app: Data<AppState>, request: Idempotent<CancelOrder>)
 )]
 pub async fn get_order(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("orders:read")?;
-    let (version, order) = reader.find(find, Code::OrderNotFound, "There is no order with this id.").await?;
+    let (version, order) = reader
+        .find(find, Code::OrderNotFound, "There is no order with this id.")
+        .await?;
     let etag = EntityTag::new_strong(version.to_string());
     if is_cached(&reader.request, &etag) {
-        return Ok(HttpResponse::NotModified().insert_header((ETAG, etag)).finish());
+        return Ok(HttpResponse::NotModified()
+            .insert_header((ETAG, etag))
+            .finish());
     }
     Ok(HttpResponse::Ok()
         .insert_header((ETAG, etag))
@@ -239,15 +255,21 @@ pub async fn get_order(reader: Reader) -> Result<HttpResponse, ApiError> {
 pub async fn list_orders(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("orders:read")?;
     let query = Query::parse(&reader.request, OrderFilters::ALL).validate()?;
-    let client_id = (!reader.caller.has_scope(operations::READ_ALL_SCOPE)).then(|| reader.caller.client_id.clone());
+    let client_id = (!reader.caller.has_scope(operations::READ_ALL_SCOPE))
+        .then(|| reader.caller.client_id.clone());
     let page = reader.query(move |db, tenant_id| {
         let keys = client_id.as_deref().map_or(Keys::OfTenant, Keys::OfClient);
-        let ids = query.text("q").map(|term| search::orders(db, tenant_id, term, keys)).transpose()?;
+        let ids = query
+            .text("q")
+            .map(|term| search::orders(db, tenant_id, term, keys))
+            .transpose()?;
         let text = |name| query.text(name).map(str::to_owned);
         let filter = Filter {
             ids,
             status: query.text("status").and_then(Status::from_text),
-            payment: query.text("paymentStatus").and_then(PaymentStatus::from_text),
+            payment: query
+                .text("paymentStatus")
+                .and_then(PaymentStatus::from_text),
             fulfilment: query.text("fulfilment").and_then(Fulfilment::from_text),
             verdict: query.text("verdict").and_then(Verdict::from_text),
             channel: text("channel"),
@@ -376,21 +398,33 @@ struct OrderView {
     links: Links,
 }
 
-const STATUS: SchemaFn = || one_of(Status::TEXTS, "The order status. `confirmed` means that the ERP has the order.");
+const STATUS: SchemaFn = || {
+    one_of(
+        Status::TEXTS,
+        "The order status. `confirmed` means that the ERP has the order.",
+    )
+};
 const PAID_AMOUNT: SchemaFn = || decimal_text("The sum of the payments recorded for the order.");
 const REFUNDED_AMOUNT: SchemaFn = || decimal_text("The sum of the refunds recorded for the order.");
 const FULFILMENT: SchemaFn = || one_of(Fulfilment::TEXTS, "How much of the order has shipped.");
 
 struct OrderSchema;
 impl_schema!(OrderSchema, "Order", |schemas| {
-    order_schema(schemas, &[]).property("balance", BalanceView::schema()).required("balance")
+    order_schema(schemas, &[])
+        .property("balance", BalanceView::schema())
+        .required("balance")
 });
 
 fn order_schema(schemas: &mut Schemas, omitted: &[&str]) -> ObjectBuilder {
     let shipment = schemas.named("Shipment", shipments::shipment_schema);
     schemas
         .flattened::<OrderView>(Order::SCHEMA, omitted)
-        .property("shipments", ArrayBuilder::new().items(shipment).description(Some("The shipments, oldest first.")))
+        .property(
+            "shipments",
+            ArrayBuilder::new()
+                .items(shipment)
+                .description(Some("The shipments, oldest first.")),
+        )
         .required("shipments")
         .property("links", links(&["self", "operation"]))
         .required("links")
@@ -404,10 +438,15 @@ struct Page {
 }
 
 impl_schema!(Page, "OrderPage", |schemas| {
-    let entry = schemas.named("OrderSummary", |schemas| order_schema(schemas, NOT_IN_LISTS));
+    let entry = schemas.named("OrderSummary", |schemas| {
+        order_schema(schemas, NOT_IN_LISTS)
+    });
     let fields = [
         ("orders", ArrayBuilder::new().items(entry).into()),
-        ("nextCursor", nullable_text("The cursor of the next page, or `null` on the last.").into()),
+        (
+            "nextCursor",
+            nullable_text("The cursor of the next page, or `null` on the last.").into(),
+        ),
     ];
     object("A page of orders, newest first.", fields)
 });
@@ -433,13 +472,20 @@ struct Row {
 
 impl Row {
     /// Builds the full view, or a list entry if `lines` is `None`.
-    fn view(self, lines: Option<&[String]>, shipped: Vec<ShipmentRow>) -> Result<OrderView, DbError> {
+    fn view(
+        self,
+        lines: Option<&[String]>,
+        shipped: Vec<ShipmentRow>,
+    ) -> Result<OrderView, DbError> {
         let Json::Object(mut content) = parse_stored(&self.document)? else {
             return Err(DbError::Bug("a stored order is not an object".to_owned()));
         };
         match lines {
             Some(lines) => {
-                let items = lines.iter().map(|line| parse_stored(line)).collect::<Result<_, _>>()?;
+                let items = lines
+                    .iter()
+                    .map(|line| parse_stored(line))
+                    .collect::<Result<_, _>>()?;
                 content.push(("items".into(), Json::Array(items)));
             }
             None => content.retain(|(name, _)| !NOT_IN_LISTS.contains(&name.as_ref())),
@@ -456,7 +502,10 @@ impl Row {
             fulfilment: self.fulfilment.as_str(),
             open_items: Vec::new(),
             balance: None,
-            shipments: shipped.into_iter().map(shipments::ShipmentView::from_row).collect::<Result<_, _>>()?,
+            shipments: shipped
+                .into_iter()
+                .map(shipments::ShipmentView::from_row)
+                .collect::<Result<_, _>>()?,
             operation_id: self.operation_id,
             created_at: db::rfc3339(self.created_at),
             updated_at: db::rfc3339(self.updated_at),
@@ -481,7 +530,11 @@ fn is_cached(request: &HttpRequest, etag: &EntityTag) -> bool {
 }
 
 /// Loads an order as its version and its response body.
-fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<(i64, String)>, DbError> {
+fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<(i64, String)>, DbError> {
     db.snapshot(|db| {
         let row: Option<Row> = on_db!(&mut *db, conn => orders::table
             .find((tenant_id, order_id))
@@ -491,7 +544,9 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         let Some(order) = row else { return Ok(None) };
         let lines = order::lines(db, tenant_id, order_id)?;
         let shipped = load_shipments(db, tenant_id, slice::from_ref(&order))?;
-        let Some(ledger) = ledger::find(db, tenant_id, order_id)? else { return Ok(None) };
+        let Some(ledger) = ledger::find(db, tenant_id, order_id)? else {
+            return Ok(None);
+        };
         let version = order.version;
         let view = OrderView {
             open_items: shipments::open_items(&ledger),
@@ -503,8 +558,14 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
 }
 
 /// Loads the shipments of `orders`, skipping the orders that have none.
-fn load_shipments(db: &mut Db, tenant_id: &TenantId, orders: &[Row]) -> Result<Vec<ShipmentRow>, DbError> {
-    let orders = orders.iter().filter(|order| order.fulfilment != Fulfilment::Open);
+fn load_shipments(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    orders: &[Row],
+) -> Result<Vec<ShipmentRow>, DbError> {
+    let orders = orders
+        .iter()
+        .filter(|order| order.fulfilment != Fulfilment::Open);
     let order_ids: Vec<&OrderId> = orders.map(|order| &order.order_id).collect();
     shipment::of_orders(db, tenant_id, &order_ids)
 }
@@ -519,7 +580,9 @@ fn entries(db: &mut Db, tenant_id: &TenantId, ids: &[OrderId]) -> Result<Vec<Ord
         .load(conn))?;
     let mut shipped = load_shipments(db, tenant_id, &rows)?;
     let view = |row: Row| {
-        let of_order = shipped.extract_if(.., |shipment| shipment.order_id == row.order_id).collect();
+        let of_order = shipped
+            .extract_if(.., |shipment| shipment.order_id == row.order_id)
+            .collect();
         row.view(None, of_order)
     };
     rows.into_iter().map(view).collect()

@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::annotations::errors::error_responses;
-use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::examples::{
+    OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result,
+};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, impl_schema, one_of};
 use super::http::error::{ApiError, problem_of};
@@ -80,9 +82,19 @@ pub async fn create_payment(
 )]
 pub async fn get_payment(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("payments:read")?;
-    let payment = reader.find(payment::find, Code::PaymentNotFound, "There is no payment with this id.").await?;
-    let content = crate::json::parse(payment.document.as_bytes())
-        .map_err(|_| problem_of(&reader.request, &DbError::Bug("a stored payment is not valid JSON".to_owned())))?;
+    let payment = reader
+        .find(
+            payment::find,
+            Code::PaymentNotFound,
+            "There is no payment with this id.",
+        )
+        .await?;
+    let content = crate::json::parse(payment.document.as_bytes()).map_err(|_| {
+        problem_of(
+            &reader.request,
+            &DbError::Bug("a stored payment is not valid JSON".to_owned()),
+        )
+    })?;
     Ok(HttpResponse::Ok().json(PaymentView {
         links: Links::default()
             .with("self", payment_path(&payment.payment_id))
@@ -106,7 +118,8 @@ error_responses! {
 }
 
 struct PaymentSchema;
-impl_schema!(PaymentSchema, "Payment", |schemas| schemas.flattened::<PaymentView>(Payment::SCHEMA, &[]));
+impl_schema!(PaymentSchema, "Payment", |schemas| schemas
+    .flattened::<PaymentView>(Payment::SCHEMA, &[]));
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
@@ -134,7 +147,12 @@ const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
 const EXAMPLE_ID: &str = "pay_019adb5a34c27f10b6c9f1b0d5a1e9c4";
 
 fn result_example() -> Value {
-    command_result("received", "paymentId", EXAMPLE_ID, &payment_path(EXAMPLE_ID))
+    command_result(
+        "received",
+        "paymentId",
+        EXAMPLE_ID,
+        &payment_path(EXAMPLE_ID),
+    )
 }
 
 fn payment_example() -> Value {

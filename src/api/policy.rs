@@ -129,7 +129,14 @@ impl Policy {
             scope: &["tenant", "client", "command", "key"],
             fingerprint: FingerprintRule {
                 version: fingerprint::CURRENT_VERSION,
-                covers: &["method", "route", "path parameters", "If-Match", "If-None-Match", "normalised body"],
+                covers: &[
+                    "method",
+                    "route",
+                    "path parameters",
+                    "If-Match",
+                    "If-None-Match",
+                    "normalised body",
+                ],
             },
             recorded: StoragePolicy {
                 successes: true,
@@ -148,7 +155,11 @@ impl Policy {
 }
 
 fn codes(storage: Storage) -> Vec<Code> {
-    CATALOGUE.iter().filter(|entry| entry.storage == storage).map(|entry| entry.code).collect()
+    CATALOGUE
+        .iter()
+        .filter(|entry| entry.storage == storage)
+        .map(|entry| entry.code)
+        .collect()
 }
 
 /// Formats an ISO 8601 duration such as `P7D`, `PT1H30M` or `PT0.25S`. Months and years are not
@@ -159,7 +170,13 @@ fn iso_8601(duration: Duration) -> String {
     let hours = seconds / 3_600 % 24;
     let minutes = seconds / 60 % 60;
     let seconds = seconds % 60;
-    let part = |value: u64, unit: &str| if value == 0 { String::new() } else { format!("{value}{unit}") };
+    let part = |value: u64, unit: &str| {
+        if value == 0 {
+            String::new()
+        } else {
+            format!("{value}{unit}")
+        }
+    };
     let date = part(days, "D");
     let fraction = match duration.subsec_nanos() {
         0 => part(seconds, "S"),

@@ -22,7 +22,10 @@ const FULL_FOR: Duration = Duration::from_secs(5);
 
 /// The check behind `/readyz`. A probe writes and the route is public, so concurrent requests share
 /// probes.
-#[allow(missing_debug_implementations, reason = "the pool does not implement Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "the pool does not implement Debug"
+)]
 pub struct Readiness {
     pool: Pool,
     timeout: Duration,
@@ -44,7 +47,11 @@ impl Readiness {
     #[must_use]
     pub fn new(config: &Config, pools: &Pools) -> Readiness {
         let timeout = config.ready_timeout.min(config.pool_timeout);
-        Readiness { pool: pools.writes.clone(), timeout, checks: Mutex::default() }
+        Readiness {
+            pool: pools.writes.clone(),
+            timeout,
+            checks: Mutex::default(),
+        }
     }
 
     pub(super) async fn respond(&self, request: &HttpRequest) -> Result<HttpResponse, ApiError> {
@@ -53,7 +60,12 @@ impl Readiness {
         let Checks { last, probes } = &mut *self.checks.lock().await;
         let (_, result) = match last {
             Some(checked) if checked.0 > arrived_at => checked.clone(),
-            _ => last.insert((Instant::now(), self.check(request, probes, arrived_at + self.timeout).await)).clone(),
+            _ => last
+                .insert((
+                    Instant::now(),
+                    self.check(request, probes, arrived_at + self.timeout).await,
+                ))
+                .clone(),
         };
         result?;
         Ok(HttpResponse::Ok().json(json!({ "status": "ready" })))
@@ -67,7 +79,10 @@ impl Readiness {
     ) -> Result<(), Problem> {
         let pool = self.pool.clone();
         if pool.met_full_disk(FULL_FOR) {
-            return Err(Problem::unavailable("The disk of the database is full.", FULL_FOR.as_secs()));
+            return Err(Problem::unavailable(
+                "The disk of the database is full.",
+                FULL_FOR.as_secs(),
+            ));
         }
         probes.retain(|probe| !probe.is_finished());
         if probes.len() < 2 {
@@ -76,11 +91,17 @@ impl Readiness {
         let newest = probes.last_mut().expect("a probe is running");
         let Ok(Ok(result)) = timeout_at(deadline, newest).await else {
             log::warn!("not ready: the database did not respond in time");
-            return Err(Problem::unavailable("The database did not respond in time.", 1));
+            return Err(Problem::unavailable(
+                "The database did not respond in time.",
+                1,
+            ));
         };
         let problem = match result {
             Ok(true) => return Ok(()),
-            Ok(false) => Problem::unavailable("The database lacks migrations; run 'order-service migrate'.", 5),
+            Ok(false) => Problem::unavailable(
+                "The database lacks migrations; run 'order-service migrate'.",
+                5,
+            ),
             Err(DbError::Bug(message)) => {
                 log::error!("readiness: {message}");
                 Problem::unavailable("The database cannot be used right now.", 5)
@@ -109,10 +130,19 @@ fn probe(db: &mut Db) -> Result<bool, DbError> {
 
 /// Takes the locks and checks the privileges that a new order needs, without changing a row.
 fn touch_tables(db: &mut Db) -> Result<(), DbError> {
-    let reads = ["api_keys", "connections"].map(|table| format!("SELECT * FROM {table} WHERE 1 = 0;"));
+    let reads =
+        ["api_keys", "connections"].map(|table| format!("SELECT * FROM {table} WHERE 1 = 0;"));
     // Not `*`, because an operator may have added a generated column.
-    let writes = ["orders", "order_lines", "order_names", "outbox", "operations"]
-        .map(|table| format!("INSERT INTO {table} (tenant_id) SELECT tenant_id FROM {table} WHERE 1 = 0;"));
+    let writes = [
+        "orders",
+        "order_lines",
+        "order_names",
+        "outbox",
+        "operations",
+    ]
+    .map(|table| {
+        format!("INSERT INTO {table} (tenant_id) SELECT tenant_id FROM {table} WHERE 1 = 0;")
+    });
     // Padded to a full Ethernet frame, like an order, because a tunnel with a wrong MTU drops only
     // those (RFC 2923).
     let statements = format!("{:<1500}", reads.concat() + &writes.concat());

@@ -8,9 +8,13 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::annotations::errors::error_responses;
-use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::examples::{
+    OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result,
+};
 use super::annotations::headers::IdempotencyHeaders;
-use super::annotations::schemas::{self, SchemaFn, command_schemas, decimal_text, impl_schema, one_of};
+use super::annotations::schemas::{
+    self, SchemaFn, command_schemas, decimal_text, impl_schema, one_of,
+};
 use super::balance::decimal;
 use super::http::error::{ApiError, problem_of};
 use super::http::idempotent::{CommandResponse, Idempotent};
@@ -101,9 +105,19 @@ pub async fn create_refund(
 )]
 pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("payments:read")?;
-    let (refund, entry) = reader.find(find, Code::RefundNotFound, "There is no refund with this id.").await?;
-    let content = crate::json::parse(refund.document.as_bytes())
-        .map_err(|_| problem_of(&reader.request, &DbError::Bug("a stored refund is not valid JSON".to_owned())))?;
+    let (refund, entry) = reader
+        .find(
+            find,
+            Code::RefundNotFound,
+            "There is no refund with this id.",
+        )
+        .await?;
+    let content = crate::json::parse(refund.document.as_bytes()).map_err(|_| {
+        problem_of(
+            &reader.request,
+            &DbError::Bug("a stored refund is not valid JSON".to_owned()),
+        )
+    })?;
     Ok(HttpResponse::Ok().json(RefundView {
         links: Links::default()
             .with("self", refund_path(&refund.refund_id))
@@ -111,7 +125,12 @@ pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
             .with("operation", operation_path(&refund.operation_id)),
         refund_id: refund.refund_id,
         status: "refunded",
-        credited_amount: decimal(entry.as_ref().map(RefundEntry::credited).unwrap_or_default()),
+        credited_amount: decimal(
+            entry
+                .as_ref()
+                .map(RefundEntry::credited)
+                .unwrap_or_default(),
+        ),
         repaid_amount: decimal(entry.map(|entry| entry.split.repaid).unwrap_or_default()),
         operation_id: refund.operation_id,
         created_at: db::rfc3339(refund.created_at),
@@ -126,9 +145,14 @@ fn find(
     refund_id: &str,
 ) -> Result<Option<(RefundRow, Option<RefundEntry>)>, DbError> {
     db.snapshot(|db| {
-        let Some(row) = refund::find(db, tenant_id, refund_id)? else { return Ok(None) };
+        let Some(row) = refund::find(db, tenant_id, refund_id)? else {
+            return Ok(None);
+        };
         let ledger = ledger::find(db, tenant_id, &row.order_id)?;
-        Ok(Some((row, ledger.and_then(|ledger| ledger.refund(refund_id).cloned()))))
+        Ok(Some((
+            row,
+            ledger.and_then(|ledger| ledger.refund(refund_id).cloned()),
+        )))
     })
 }
 
@@ -142,7 +166,8 @@ error_responses! {
 }
 
 struct RefundSchema;
-impl_schema!(RefundSchema, "Refund", |schemas| schemas.flattened::<RefundView>(Refund::SCHEMA, &[]));
+impl_schema!(RefundSchema, "Refund", |schemas| schemas
+    .flattened::<RefundView>(Refund::SCHEMA, &[]));
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]

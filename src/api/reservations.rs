@@ -108,15 +108,23 @@ pub async fn release_reservation(
 )]
 pub async fn get_reservation(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("stock:read")?;
-    let reservation =
-        reader.find(reservation::find, Code::ReservationNotFound, "There is no reservation with this id.").await?;
+    let reservation = reader
+        .find(
+            reservation::find,
+            Code::ReservationNotFound,
+            "There is no reservation with this id.",
+        )
+        .await?;
     let mut links = Links::default()
         .with("self", reservation_path(&reservation.reservation_id))
         .with("operation", operation_path(&reservation.operation_id));
     if let Some(order_id) = &reservation.order_id {
         links = links.with("order", order_path(order_id));
     }
-    let items = reservation.lines.into_iter().map(|line| Item { sku: line.sku, qty: line.qty.to_string() });
+    let items = reservation.lines.into_iter().map(|line| Item {
+        sku: line.sku,
+        qty: line.qty.to_string(),
+    });
     Ok(HttpResponse::Ok().json(ReservationView {
         reservation_id: reservation.reservation_id,
         status: reservation.state.name(),
@@ -178,18 +186,33 @@ struct Item {
     qty: String,
 }
 
-const STATUS: SchemaFn = || one_of(&ReservationState::NAMES, "Whether the stock is still reserved.");
+const STATUS: SchemaFn = || {
+    one_of(
+        &ReservationState::NAMES,
+        "Whether the stock is still reserved.",
+    )
+};
 const QUANTITY: SchemaFn = || decimal_text("The quantity.");
 const LINKS: SchemaFn = || schemas::links(&["self", "operation"]);
 
 const EXAMPLE_ID: &str = "rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4";
 
 fn reserved_example() -> Value {
-    command_result("reserved", "reservationId", EXAMPLE_ID, &reservation_path(EXAMPLE_ID))
+    command_result(
+        "reserved",
+        "reservationId",
+        EXAMPLE_ID,
+        &reservation_path(EXAMPLE_ID),
+    )
 }
 
 fn released_example() -> Value {
-    command_result("released", "reservationId", EXAMPLE_ID, &reservation_path(EXAMPLE_ID))
+    command_result(
+        "released",
+        "reservationId",
+        EXAMPLE_ID,
+        &reservation_path(EXAMPLE_ID),
+    )
 }
 
 fn reservation_example() -> Value {

@@ -8,8 +8,8 @@ use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, Rout
 
 use super::http::error::{ApiError, problem_response};
 use super::{
-    checks, connections, docs, health, history, issues, messages, operations, orders, payments, policy, refunds,
-    reservations, shipments, shops, stock,
+    checks, connections, docs, health, history, issues, messages, operations, orders, payments,
+    policy, refunds, reservations, shipments, shops, stock,
 };
 use crate::problem::{Code, Problem};
 
@@ -24,8 +24,14 @@ fn endpoints() -> Vec<Endpoint> {
         get("/v1/orders/{orderId}/check", checks::get_order_check),
         get("/v1/operations", operations::list_operations),
         get("/v1/operations/{operationId}", operations::get_operation),
-        post("/v1/operations/{operationId}/retry", operations::retry_operation),
-        post("/v1/operations/{operationId}/resolve", operations::resolve_operation),
+        post(
+            "/v1/operations/{operationId}/retry",
+            operations::retry_operation,
+        ),
+        post(
+            "/v1/operations/{operationId}/resolve",
+            operations::resolve_operation,
+        ),
         post("/v1/payments", payments::create_payment),
         get("/v1/payments/{paymentId}", payments::get_payment),
         post("/v1/refunds", refunds::create_refund),
@@ -37,8 +43,14 @@ fn endpoints() -> Vec<Endpoint> {
         get("/v1/stock/{sku}", stock::get_stock),
         get("/v1/stock", stock::list_stock),
         post("/v1/reservations", reservations::create_reservation),
-        get("/v1/reservations/{reservationId}", reservations::get_reservation),
-        post("/v1/reservations/{reservationId}/release", reservations::release_reservation),
+        get(
+            "/v1/reservations/{reservationId}",
+            reservations::get_reservation,
+        ),
+        post(
+            "/v1/reservations/{reservationId}/release",
+            reservations::release_reservation,
+        ),
         post("/v1/messages", messages::send_message),
         get("/v1/messages/{messageId}", messages::get_message),
         get("/v1/stuck", issues::list_issues),
@@ -61,9 +73,12 @@ pub fn configure(config: &mut web::ServiceConfig) {
     }
     for (path, endpoints) in by_path {
         let allow = allow_header(&endpoints);
-        let fallback = move |request: HttpRequest| std::future::ready(method_not_allowed(&request, &allow));
+        let fallback =
+            move |request: HttpRequest| std::future::ready(method_not_allowed(&request, &allow));
         let resource = web::resource(path).default_service(web::to(fallback));
-        config.service(endpoints.into_iter().fold(resource, |resource, endpoint| resource.route(endpoint.route)));
+        config.service(endpoints.into_iter().fold(resource, |resource, endpoint| {
+            resource.route(endpoint.route)
+        }));
     }
     docs::configure(config);
     config.default_service(web::to(not_found));
@@ -72,7 +87,10 @@ pub fn configure(config: &mut web::ServiceConfig) {
 /// The method and path template of every route. Each `GET` route also serves `HEAD`.
 #[must_use]
 pub fn list() -> Vec<(Method, &'static str)> {
-    endpoints().into_iter().map(|endpoint| (endpoint.method, endpoint.path)).collect()
+    endpoints()
+        .into_iter()
+        .map(|endpoint| (endpoint.method, endpoint.path))
+        .collect()
 }
 
 struct Endpoint {
@@ -85,34 +103,53 @@ fn get<A: FromRequest + 'static>(
     path: &'static str,
     handler: impl Handler<A, Output: Responder + 'static>,
 ) -> Endpoint {
-    let route = web::route().guard(guard::Any(guard::Get()).or(guard::Head())).to(handler);
-    Endpoint { method: Method::GET, path, route }
+    let route = web::route()
+        .guard(guard::Any(guard::Get()).or(guard::Head()))
+        .to(handler);
+    Endpoint {
+        method: Method::GET,
+        path,
+        route,
+    }
 }
 
 fn post<A: FromRequest + 'static>(
     path: &'static str,
     handler: impl Handler<A, Output: Responder + 'static>,
 ) -> Endpoint {
-    Endpoint { method: Method::POST, path, route: web::post().to(handler) }
+    Endpoint {
+        method: Method::POST,
+        path,
+        route: web::post().to(handler),
+    }
 }
 
 fn put<A: FromRequest + 'static>(
     path: &'static str,
     handler: impl Handler<A, Output: Responder + 'static>,
 ) -> Endpoint {
-    Endpoint { method: Method::PUT, path, route: web::put().to(handler) }
+    Endpoint {
+        method: Method::PUT,
+        path,
+        route: web::put().to(handler),
+    }
 }
 
 fn allow_header(endpoints: &[Endpoint]) -> String {
-    let methods = endpoints.iter().map(|endpoint| match endpoint.method.as_str() {
-        "GET" => "GET, HEAD",
-        other => other,
-    });
+    let methods = endpoints
+        .iter()
+        .map(|endpoint| match endpoint.method.as_str() {
+            "GET" => "GET, HEAD",
+            other => other,
+        });
     methods.collect::<Vec<_>>().join(", ")
 }
 
 fn method_not_allowed(request: &HttpRequest, allow: &str) -> HttpResponse {
-    let problem = Problem::new(Code::MethodNotAllowed, format!("This path supports {allow}."));
+    let problem = Problem::new(
+        Code::MethodNotAllowed,
+        format!("This path supports {allow}."),
+    );
     let mut response = problem_response(request, &problem, None);
     let allow = HeaderValue::from_str(allow).expect("method names are valid in a header");
     response.headers_mut().insert(ALLOW, allow);

@@ -77,7 +77,9 @@ pub(crate) const SELECTIVE_LIMIT: i64 = 2_000;
 
 /// The result of a query limited to [`SELECTIVE_LIMIT`] rows, or `None` if it reached that limit.
 pub(crate) fn if_selective<Id>(ids: Vec<Id>) -> Option<Vec<Id>> {
-    i64::try_from(ids.len()).is_ok_and(|count| count < SELECTIVE_LIMIT).then_some(ids)
+    i64::try_from(ids.len())
+        .is_ok_and(|count| count < SELECTIVE_LIMIT)
+        .then_some(ids)
 }
 
 /// Repeats the predicate of the partial index `orders_changed`. The upper bound is for SQLite,
@@ -85,21 +87,41 @@ pub(crate) fn if_selective<Id>(ids: Vec<Id>) -> Option<Vec<Id>> {
 const CHANGED: &str = "orders.version > 1 AND orders.updated_at < '9999-12-31'";
 
 /// The next page of at most `limit` orders.
-pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> Result<Page, DbError> {
+pub fn page(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    filter: &Filter,
+    limit: i64,
+) -> Result<Page, DbError> {
     let channel = filter.channel.as_deref().unwrap_or_default();
-    let of_shop =
-        filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, channel, id)).transpose()?;
+    let of_shop = filter
+        .external_order_id
+        .as_ref()
+        .map(|id| names::by_shop_id(db, tenant_id, channel, id))
+        .transpose()?;
     let verdict = match filter.verdict {
-        Some(verdict) if verdicts::checking(db, tenant_id)? != Checking::Unsupported => Some(verdict),
+        Some(verdict) if verdicts::checking(db, tenant_id)? != Checking::Unsupported => {
+            Some(verdict)
+        }
         Some(Verdict::NotChecked) | None => None,
         Some(_) => return Ok(Page::default()),
     };
     let exceptions = exceptional_ids(db, tenant_id, filter)?;
     let has_ids = filter.ids.is_some() || of_shop.is_some() || exceptions.is_some();
-    let lacks_index =
-        filter.status.is_some() || filter.payment.is_some() || filter.fulfilment.is_some() || verdict.is_some();
-    let end = if lacks_index && !has_ids { scan_limit(db, tenant_id, filter)? } else { None };
-    let changed = filter.changed_since.map(|since| changed_ids(db, tenant_id, since)).transpose()?.flatten();
+    let lacks_index = filter.status.is_some()
+        || filter.payment.is_some()
+        || filter.fulfilment.is_some()
+        || verdict.is_some();
+    let end = if lacks_index && !has_ids {
+        scan_limit(db, tenant_id, filter)?
+    } else {
+        None
+    };
+    let changed = filter
+        .changed_since
+        .map(|since| changed_ids(db, tenant_id, since))
+        .transpose()?
+        .flatten();
     // A list entry includes its shipments, so they count towards the size.
     let bytes = sql::<BigInt>(
         "octet_length(orders.document) + CASE orders.fulfilment WHEN 'open' THEN 0 ELSE (SELECT \
@@ -162,29 +184,56 @@ pub fn page(db: &mut Db, tenant_id: &TenantId, filter: &Filter, limit: i64) -> R
         is_first || bytes <= PAGE_BYTES
     };
     let fitting = i64::try_from(found.iter().take_while(fits).count()).unwrap_or(i64::MAX);
-    let next = Cursor::cut(&mut found, limit.min(fitting), |(id, created_at, _)| Cursor {
-        created_at: *created_at,
-        id: id.to_string(),
+    let next = Cursor::cut(&mut found, limit.min(fitting), |(id, created_at, _)| {
+        Cursor {
+            created_at: *created_at,
+            id: id.to_string(),
+        }
     });
-    Ok(Page { ids: found.into_iter().map(|(id, ..)| id).collect(), next: next.or(end) })
+    Ok(Page {
+        ids: found.into_iter().map(|(id, ..)| id).collect(),
+        next: next.or(end),
+    })
 }
 
 /// The ids of the orders with the difference or the due amount that the filter asks for, if there
 /// are fewer than [`SELECTIVE_LIMIT`]. They are found at any age, without a scan.
-fn exceptional_ids(db: &mut Db, tenant_id: &TenantId, filter: &Filter) -> Result<Option<Vec<OrderId>>, DbError> {
+fn exceptional_ids(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    filter: &Filter,
+) -> Result<Option<Vec<OrderId>>, DbError> {
     if let Some(verdict @ (Verdict::Differs | Verdict::Accepted)) = filter.verdict {
-        let window = Window { from: filter.from, to: filter.to, after: filter.after.clone() };
+        let window = Window {
+            from: filter.from,
+            to: filter.to,
+            after: filter.after.clone(),
+        };
         let found = verdicts::list(db, tenant_id, verdict, &window, SELECTIVE_LIMIT)?;
-        return Ok(if_selective(found.into_iter().map(|position| position.id.into()).collect()));
+        return Ok(if_selective(
+            found
+                .into_iter()
+                .map(|position| position.id.into())
+                .collect(),
+        ));
     }
     if let Some(status @ (PaymentStatus::RefundDue | PaymentStatus::PaymentDue)) = filter.payment {
-        return Ok(if_selective(debts::orders_with(db, tenant_id, status, SELECTIVE_LIMIT)?));
+        return Ok(if_selective(debts::orders_with(
+            db,
+            tenant_id,
+            status,
+            SELECTIVE_LIMIT,
+        )?));
     }
     Ok(None)
 }
 
 /// The ids of the orders updated at or after `since`, if there are fewer than [`SELECTIVE_LIMIT`].
-fn changed_ids(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Option<Vec<OrderId>>, DbError> {
+fn changed_ids(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+) -> Result<Option<Vec<OrderId>>, DbError> {
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(CHANGED))
@@ -197,7 +246,11 @@ fn changed_ids(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Resul
 }
 
 /// The row at which a filter stops scanning, or `None` if the list ends before it.
-fn scan_limit(db: &mut Db, tenant_id: &TenantId, filter: &Filter) -> Result<Option<Cursor>, DbError> {
+fn scan_limit(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    filter: &Filter,
+) -> Result<Option<Cursor>, DbError> {
     let found: Option<(db::Timestamp, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
@@ -231,7 +284,12 @@ fn partial_index_predicate(status: Status) -> &'static str {
 /// or an idempotency key. Case matters only in a key.
 ///
 /// At most the newest 1,000 matches of each kind are returned.
-pub fn orders(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) -> Result<Vec<OrderId>, DbError> {
+pub fn orders(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    term: &str,
+    keys: Keys<'_>,
+) -> Result<Vec<OrderId>, DbError> {
     let mut found = names::find(db, tenant_id, term)?;
     found.extend(of_operations(db, tenant_id, term, keys)?);
     found.sort_unstable();
@@ -241,7 +299,12 @@ pub fn orders(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) -> 
 
 /// Matches `term` as an operation id or an idempotency key. An operation id is derived from the
 /// client, command and key, so trying every client and command avoids an index on keys.
-fn of_operations(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) -> Result<Vec<OrderId>, DbError> {
+fn of_operations(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    term: &str,
+    keys: Keys<'_>,
+) -> Result<Vec<OrderId>, DbError> {
     let clients = match keys {
         Keys::OfClient(client_id) => vec![client_id.to_owned()],
         Keys::OfTenant => on_db!(&mut *db, conn => clients::table
@@ -250,7 +313,10 @@ fn of_operations(db: &mut Db, tenant_id: &TenantId, term: &str, keys: Keys<'_>) 
             .load(conn))?,
     };
     let of_key = |client: &String| {
-        SPECS.iter().map(|command| claim::operation_id(tenant_id, client, command.name, term)).collect::<Vec<_>>()
+        SPECS
+            .iter()
+            .map(|command| claim::operation_id(tenant_id, client, command.name, term))
+            .collect::<Vec<_>>()
     };
     let mut operation_ids: Vec<String> = clients.iter().flat_map(of_key).collect();
     operation_ids.push(term.to_owned());
@@ -280,7 +346,9 @@ pub fn reindex(db: &mut Db, tenant_id: &TenantId) -> Result<usize, DbError> {
             .select(orders::order_id)
             .limit(REINDEX_BATCH)
             .load(conn))?;
-        let Some(last) = ids.last() else { return Ok(count) };
+        let Some(last) = ids.last() else {
+            return Ok(count);
+        };
         let batch: Vec<&OrderId> = ids.iter().collect();
         db.transaction(db::LOCK_WAIT, |db| reindex_batch(db, tenant_id, &batch))?;
         after.clone_from(last);
@@ -296,8 +364,13 @@ fn reindex_batch(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> R
         let ledger = ledger::load(db, tenant_id, row)?;
         debts::backfill(db, tenant_id, &row.order_id, &ledger)?;
         let content = names::of(&ledger.order);
-        let payments = payment::of_order(db, tenant_id, &row.order_id)?.into_iter().filter_map(|paid| paid.reference);
-        let values = content.into_iter().chain(payments).chain(row.erp_reference.clone());
+        let payments = payment::of_order(db, tenant_id, &row.order_id)?
+            .into_iter()
+            .filter_map(|paid| paid.reference);
+        let values = content
+            .into_iter()
+            .chain(payments)
+            .chain(row.erp_reference.clone());
         terms.extend(values.map(|value| (&row.order_id, value)));
     }
     names::add(db, tenant_id, terms)?;

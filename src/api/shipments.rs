@@ -9,7 +9,9 @@ use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
 use super::annotations::errors::error_responses;
-use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::examples::{
+    OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result,
+};
 use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, Schemas, command_schemas, impl_schema, one_of};
 use super::http::error::{ApiError, problem_of};
@@ -102,7 +104,10 @@ pub async fn create_shipment(
     ),
     security(("apiKey" = ["shipments:write"])),
 )]
-pub async fn put_shipment(app: Data<AppState>, request: Idempotent<PutShipment>) -> Result<CommandResponse, ApiError> {
+pub async fn put_shipment(
+    app: Data<AppState>,
+    request: Idempotent<PutShipment>,
+) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
 
@@ -124,8 +129,15 @@ pub async fn put_shipment(app: Data<AppState>, request: Idempotent<PutShipment>)
 )]
 pub async fn get_shipment(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("shipments:read")?;
-    let found = reader.find(shipment::find, Code::ShipmentNotFound, "There is no shipment with this id.").await?;
-    let view = ShipmentView::from_row(found).map_err(|error| problem_of(&reader.request, &error))?;
+    let found = reader
+        .find(
+            shipment::find,
+            Code::ShipmentNotFound,
+            "There is no shipment with this id.",
+        )
+        .await?;
+    let view =
+        ShipmentView::from_row(found).map_err(|error| problem_of(&reader.request, &error))?;
     Ok(HttpResponse::Ok().json(view))
 }
 
@@ -209,7 +221,9 @@ pub(super) struct OpenItem {
 
 /// The unshipped quantities of an order, if it is partly shipped.
 pub(super) fn open_items(ledger: &Ledger) -> Vec<OpenItem> {
-    let open = ledger.goods().filter(|(_, goods)| ledger.fulfilment == Fulfilment::Partly && !goods.open().is_zero());
+    let open = ledger
+        .goods()
+        .filter(|(_, goods)| ledger.fulfilment == Fulfilment::Partly && !goods.open().is_zero());
     open.map(|(line, goods)| OpenItem {
         line_id: line.line_id.clone(),
         sku: line.sku.clone(),
@@ -221,7 +235,12 @@ pub(super) fn open_items(ledger: &Ledger) -> Vec<OpenItem> {
 const EXAMPLE_ID: &str = "shp_019adb5a34c27f10b6c9f1b0d5a1e9c4";
 
 fn result_example() -> Value {
-    command_result("shipped", "shipmentId", EXAMPLE_ID, &shipment_path(EXAMPLE_ID))
+    command_result(
+        "shipped",
+        "shipmentId",
+        EXAMPLE_ID,
+        &shipment_path(EXAMPLE_ID),
+    )
 }
 
 fn shipment_example() -> Value {

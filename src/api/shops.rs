@@ -58,12 +58,17 @@ pub async fn receive(
         let stored = store_event(&request, payload, &state, &path).await;
         // The event is lost (incomplete, slow or oversized body, or an error on our side), so
         // schedule a poll of the shop.
-        if stored.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 429 | 500..)) {
+        if stored
+            .as_ref()
+            .is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 429 | 500..))
+        {
             state.missed.add(&path);
         }
         stored
     };
-    actix_web::rt::spawn(store).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+    actix_web::rt::spawn(store)
+        .await
+        .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
 async fn store_event(
@@ -73,16 +78,31 @@ async fn store_event(
     path: &str,
 ) -> Result<HttpResponse, ApiError> {
     let segment = path.to_owned();
-    let found = state.pools.reads.run(move |db| shop::find_by_path(db, &segment)).await;
+    let found = state
+        .pools
+        .reads
+        .run(move |db| shop::find_by_path(db, &segment))
+        .await;
     let found = found.map_err(|error| problem_of(request, &error))?;
-    let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this webhook URL."))?;
+    let shop =
+        found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this webhook URL."))?;
     RequestNotes::of(request).caller(&shop.tenant_id, &shop.channel);
     limits::admit(request, &shop.tenant_id)?;
-    let body = body::read_any(request, payload, state.config.max_body, state.config.body_timeout).await?;
+    let body = body::read_any(
+        request,
+        payload,
+        state.config.max_body,
+        state.config.body_timeout,
+    )
+    .await?;
     let connector = connectors::shop(&shop.kind);
-    let connector = connector.ok_or_else(|| Problem::unavailable("The service has no connector for this shop.", 60))?;
+    let connector = connector
+        .ok_or_else(|| Problem::unavailable("The service has no connector for this shop.", 60))?;
     let header = |name: &str| Some(request.headers().get(name)?.to_str().ok()?.to_owned());
-    let webhook = Webhook { header: &header, body: &body };
+    let webhook = Webhook {
+        header: &header,
+        body: &body,
+    };
     let secret = shop.webhook_secret(&state.config.secrets);
     let mut authentication = connector.authenticate(&webhook, secret.as_deref());
     if authentication == Authentication::Invalid
@@ -100,14 +120,20 @@ async fn store_event(
         Authentication::Invalid => {
             let (message, problem) = invalid_signature(&shop, secret.is_some());
             if shop.webhook_error.as_ref() != Some(&message) {
-                set_webhook_error(state, shop, Some(message)).await.map_err(|error| problem_of(request, &error))?;
+                set_webhook_error(state, shop, Some(message))
+                    .await
+                    .map_err(|error| problem_of(request, &error))?;
             }
             return Err(problem.into());
         }
     }
     // The sender may be a staging copy, or the real shop under a second hostname. Ignore the
     // payload, return 200, and poll the configured shop instead.
-    if let Some(sender) = shop.url.as_deref().and_then(|url| connector.foreign_sender(&webhook, url)) {
+    if let Some(sender) = shop
+        .url
+        .as_deref()
+        .and_then(|url| connector.foreign_sender(&webhook, url))
+    {
         log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), sender:% = shortened(&sender); "ignored a webhook from another site");
         state.missed.add_when_healthy(path);
         return Ok(accept(state, shop).await);
@@ -116,8 +142,21 @@ async fn store_event(
     let topic = shortened(&connector.topic(&webhook));
     let of_shop = shop.clone();
     let stored = state.service.write(&shop.tenant_id, move |db| {
-        let event = Event::new(&of_shop.tenant_id, &of_shop.channel, Source::Webhook, db.now()?);
-        events::insert(db, &Event { external_order_id: connector.order_id(&text), topic, body: text, ..event })
+        let event = Event::new(
+            &of_shop.tenant_id,
+            &of_shop.channel,
+            Source::Webhook,
+            db.now()?,
+        );
+        events::insert(
+            db,
+            &Event {
+                external_order_id: connector.order_id(&text),
+                topic,
+                body: text,
+                ..event
+            },
+        )
     });
     stored.await.map_err(|error| problem_of(request, &error))?;
     Ok(accept(state, shop).await)
@@ -129,12 +168,17 @@ async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
         // Earlier webhooks were rejected, so poll for what they carried.
         state.missed.add(&shop.path);
         // Best effort: the next webhook tries again.
-        let _ = tokio::time::timeout(CLEAR_ERROR_TIMEOUT, set_webhook_error(state, shop, None)).await;
+        let _ =
+            tokio::time::timeout(CLEAR_ERROR_TIMEOUT, set_webhook_error(state, shop, None)).await;
     }
     HttpResponse::Ok().finish()
 }
 
-async fn set_webhook_error(state: &AppState, shop: Shop, message: Option<String>) -> Result<(), DbError> {
+async fn set_webhook_error(
+    state: &AppState,
+    shop: Shop,
+    message: Option<String>,
+) -> Result<(), DbError> {
     let write = move |db: &mut Db| shop::set_webhook_error(db, &shop, message.as_deref(), false);
     state.pools.writes.run(write).await
 }
@@ -143,26 +187,40 @@ async fn set_webhook_error(state: &AppState, shop: Shop, message: Option<String>
 fn storable(body: &[u8], max_body: usize) -> String {
     let text = String::from_utf8_lossy(body).replace('\0', "\u{fffd}");
     // The replacement character takes three bytes, which could triple the size.
-    if text.len() > max_body { text.replace('\u{fffd}', "?") } else { text }
+    if text.len() > max_body {
+        text.replace('\u{fffd}', "?")
+    } else {
+        text
+    }
 }
 
 fn unsigned() -> Problem {
-    Problem::new(Code::SignatureInvalid, "The request is not signed with this shop's secret.")
+    Problem::new(
+        Code::SignatureInvalid,
+        "The request is not signed with this shop's secret.",
+    )
 }
 
 /// The error message to store for the operator, and the problem to return to the shop.
 fn invalid_signature(shop: &Shop, has_secret: bool) -> (String, Problem) {
     let name = shop.secret_variable();
     if has_secret && shop.secret_name.is_empty() {
-        let message = format!("Invalid webhook signature. If {name} has changed, restart and repeat 'shop connect'.");
+        let message = format!(
+            "Invalid webhook signature. If {name} has changed, restart and repeat 'shop connect'."
+        );
         return (message, unsigned());
     }
     if has_secret {
-        let message =
-            format!("Invalid webhook signature. Set the secret of the shop's webhooks to the value of {name}.");
+        let message = format!(
+            "Invalid webhook signature. Set the secret of the shop's webhooks to the value of {name}."
+        );
         return (message, unsigned());
     }
     log::error!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), variable = name; "the webhook secret is not set");
-    let message = format!("The environment variable {name} is not set. Set it and restart the service.");
-    (message, Problem::unavailable("This shop's webhook secret is not configured.", 60))
+    let message =
+        format!("The environment variable {name} is not set. Set it and restart the service.");
+    (
+        message,
+        Problem::unavailable("This shop's webhook secret is not configured.", 60),
+    )
 }

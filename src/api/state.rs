@@ -16,7 +16,10 @@ use crate::store::api_key::last_use::UsedKeys;
 use crate::store::shop::Missed;
 
 /// The state that all handlers share.
-#[allow(missing_debug_implementations, reason = "the pools do not implement Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "the pools do not implement Debug"
+)]
 pub struct AppState {
     /// The settings, read once at startup.
     pub config: Config,
@@ -58,7 +61,9 @@ impl AppState {
     /// The state of the application that serves `request`.
     #[must_use]
     pub fn of(request: &HttpRequest) -> &AppState {
-        request.app_data::<Data<AppState>>().expect("the app is built with its state")
+        request
+            .app_data::<Data<AppState>>()
+            .expect("the app is built with its state")
     }
 
     /// Runs `query` on a read connection, within the tenant's database slots. The query receives

@@ -48,7 +48,10 @@ use crate::store::stock::{self, Level};
     ),
     security(("apiKey" = ["stock:write"])),
 )]
-pub async fn put_stock(app: Data<AppState>, request: Idempotent<PutStock>) -> Result<CommandResponse, ApiError> {
+pub async fn put_stock(
+    app: Data<AppState>,
+    request: Idempotent<PutStock>,
+) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
 
@@ -67,7 +70,13 @@ pub async fn put_stock(app: Data<AppState>, request: Idempotent<PutStock>) -> Re
 )]
 pub async fn get_stock(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("stock:read")?;
-    let level = reader.find(stock::read, Code::SkuNotFound, "No stock has been set for this SKU.").await?;
+    let level = reader
+        .find(
+            stock::read,
+            Code::SkuNotFound,
+            "No stock has been set for this SKU.",
+        )
+        .await?;
     Ok(HttpResponse::Ok().json(StockView::from(level)))
 }
 
@@ -86,26 +95,42 @@ pub async fn get_stock(reader: Reader) -> Result<HttpResponse, ApiError> {
 pub async fn list_stock(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("stock:read")?;
     let mut query = Query::parse(&reader.request, StockFilters::ALL);
-    let after = query.cursor().map_or(Some(String::new()), |cursor| sku_of(&cursor));
+    let after = query
+        .cursor()
+        .map_or(Some(String::new()), |cursor| sku_of(&cursor));
     if after.is_none() {
-        query.reject(page::CURSOR.name, "NotACursor", "Use the previous page's nextCursor, unchanged.");
+        query.reject(
+            page::CURSOR.name,
+            "NotACursor",
+            "Use the previous page's nextCursor, unchanged.",
+        );
     }
     let query = query.validate()?;
     let after = after.unwrap_or_default();
     let since = query.timestamp("changedSince");
     let limit = query.limit();
-    let mut levels = reader.query(move |db, tenant_id| stock::list(db, tenant_id, since, &after, limit + 1)).await?;
+    let mut levels = reader
+        .query(move |db, tenant_id| stock::list(db, tenant_id, since, &after, limit + 1))
+        .await?;
     let next_cursor = query.truncate(&mut levels, cursor_of);
-    Ok(HttpResponse::Ok().json(StockPage { stock: levels.into_iter().map(StockView::from).collect(), next_cursor }))
+    Ok(HttpResponse::Ok().json(StockPage {
+        stock: levels.into_iter().map(StockView::from).collect(),
+        next_cursor,
+    }))
 }
 
 /// The id in a cursor must be ASCII, and this list is not ordered by time.
 fn cursor_of(level: &Level) -> Cursor {
-    Cursor { created_at: db::Timestamp::default(), id: hex::encode(&level.sku) }
+    Cursor {
+        created_at: db::Timestamp::default(),
+        id: hex::encode(&level.sku),
+    }
 }
 
 fn sku_of(cursor: &Cursor) -> Option<String> {
-    String::from_utf8(hex::decode(&cursor.id).ok()?).ok().filter(|sku| !sku.contains('\0'))
+    String::from_utf8(hex::decode(&cursor.id).ok()?)
+        .ok()
+        .filter(|sku| !sku.contains('\0'))
 }
 
 query_parameters! {
@@ -186,7 +211,8 @@ struct StockPage {
 }
 
 const QUANTITY: SchemaFn = || decimal_text("A quantity.");
-const PENDING: SchemaFn = || decimal_text("The quantity in orders that the ERP's figure lacks. Present with `asOf`.");
+const PENDING: SchemaFn =
+    || decimal_text("The quantity in orders that the ERP's figure lacks. Present with `asOf`.");
 const LINKS: SchemaFn = || schemas::links(&["self"]);
 
 const EXAMPLE_SKU: &str = "ABC";

@@ -52,10 +52,17 @@ impl Watch {
         self.shutdown.send_replace(true);
     }
 
-    fn subscribe(&self, tenant_id: &TenantId, operation_id: &str) -> watch::Receiver<Option<db::Timestamp>> {
+    fn subscribe(
+        &self,
+        tenant_id: &TenantId,
+        operation_id: &str,
+    ) -> watch::Receiver<Option<db::Timestamp>> {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         let name = (tenant_id.clone(), operation_id.to_owned());
-        watched.entry(name).or_insert_with(|| watch::Sender::new(None)).subscribe()
+        watched
+            .entry(name)
+            .or_insert_with(|| watch::Sender::new(None))
+            .subscribe()
     }
 
     /// Polls the watched operations until the future is dropped.
@@ -83,7 +90,11 @@ impl Watch {
                 }
             }
         };
-        let _ = tokio::time::timeout(ROUND_TIMEOUT, join_all(self.still_watched().into_iter().map(poll_tenant))).await;
+        let _ = tokio::time::timeout(
+            ROUND_TIMEOUT,
+            join_all(self.still_watched().into_iter().map(poll_tenant)),
+        )
+        .await;
     }
 
     /// Drops the operations without waiting clients, and groups the rest by tenant.
@@ -92,7 +103,10 @@ impl Watch {
         watched.retain(|_, sender| sender.receiver_count() > 0);
         let mut by_tenant: HashMap<TenantId, Vec<String>> = HashMap::new();
         for (tenant_id, operation_id) in watched.keys() {
-            by_tenant.entry(tenant_id.clone()).or_default().push(operation_id.clone());
+            by_tenant
+                .entry(tenant_id.clone())
+                .or_default()
+                .push(operation_id.clone());
         }
         by_tenant
     }

@@ -31,9 +31,18 @@ pub(super) type Task = (&'static str, LocalBoxFuture<'static, ()>);
 pub(super) fn workers(config: &Config, pools: &Pools) -> Vec<Task> {
     let service = Service::for_workers(config, pools);
     vec![
-        ("the inbox", Box::pin(Inbox::new(config, pools, Arc::clone(&service)).run())),
-        ("ERP sync", Box::pin(ErpPoller::new(config, pools, Arc::clone(&service)).run())),
-        ("stock sync", Box::pin(StockSyncer::new(config, pools, service).run())),
+        (
+            "the inbox",
+            Box::pin(Inbox::new(config, pools, Arc::clone(&service)).run()),
+        ),
+        (
+            "ERP sync",
+            Box::pin(ErpPoller::new(config, pools, Arc::clone(&service)).run()),
+        ),
+        (
+            "stock sync",
+            Box::pin(StockSyncer::new(config, pools, service).run()),
+        ),
         ("the notifier", Box::pin(Notifier::new(config, pools).run())),
     ]
 }
@@ -59,11 +68,14 @@ pub(super) async fn run(
     if let Some(server) = metrics {
         tasks.spawn_local(server.map(|ended| format!("the metrics server has ended: {ended:?}")));
     }
-    let relaying = relay.clone().map(move |relay| relay.run(stopped.map(drop)).map(|()| drop(drains)));
+    let relaying = relay
+        .clone()
+        .map(move |relay| relay.run(stopped.map(drop)).map(|()| drop(drains)));
     if let Some(relaying) = relaying {
         tasks.spawn_local(relaying.map(|()| "the relay has ended".to_owned()));
     }
-    let begin = |(name, task): Task| tasks.spawn_local(task.map(move |()| format!("{name} has ended")));
+    let begin =
+        |(name, task): Task| tasks.spawn_local(task.map(move |()| format!("{name} has ended")));
     let loops: Vec<AbortHandle> = loops.into_iter().map(begin).collect();
     let result = tokio::select! {
         result = until => result,
@@ -73,10 +85,14 @@ pub(super) async fn run(
     loops.iter().for_each(AbortHandle::abort);
     if tokio::time::timeout(drain, &mut drained).await.is_err() {
         relay.inspect(|relay| relay.abort_attempts());
-        if tokio::time::timeout(MIN_RECORD_WAIT, &mut drained).await.is_err()
+        if tokio::time::timeout(MIN_RECORD_WAIT, &mut drained)
+            .await
+            .is_err()
             && let Some(rest) = limit.checked_sub(drain + MIN_RECORD_WAIT)
         {
-            log::warn!("shutdown is waiting for the database, to record the outcomes of delivery attempts");
+            log::warn!(
+                "shutdown is waiting for the database, to record the outcomes of delivery attempts"
+            );
             let _ = tokio::time::timeout(rest, drained).await;
         }
     }
@@ -105,13 +121,30 @@ mod tests {
 
     #[actix_web::test]
     async fn a_task_that_ends_by_itself_ends_the_process() {
-        let server = actix_web::HttpServer::new(actix_web::App::new).workers(1).disable_signals();
+        let server = actix_web::HttpServer::new(actix_web::App::new)
+            .workers(1)
+            .disable_signals();
         let server = server.bind("127.0.0.1:0").unwrap().run();
         let _stopping = server.handle().stop(false);
-        let cleaner: Task = ("the cleaner", async { panic!("a bug in the cleaner") }.boxed_local());
-        for (server, loops, expected) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {
-            let running = run(std::future::pending(), server, None, Duration::ZERO, Duration::ZERO, loops);
-            let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it stops");
+        let cleaner: Task = (
+            "the cleaner",
+            async { panic!("a bug in the cleaner") }.boxed_local(),
+        );
+        for (server, loops, expected) in [
+            (Some(server), Vec::new(), "metrics"),
+            (None, vec![cleaner], "panicked"),
+        ] {
+            let running = run(
+                std::future::pending(),
+                server,
+                None,
+                Duration::ZERO,
+                Duration::ZERO,
+                loops,
+            );
+            let ended = tokio::time::timeout(Duration::from_mins(1), running)
+                .await
+                .expect("it stops");
             let message = ended.unwrap_err().to_string();
             assert!(message.contains(expected), "{message}");
         }

@@ -66,7 +66,10 @@ pub enum StartError {
 }
 
 /// The service, ready to run: its database is open and its addresses are bound.
-#[allow(missing_debug_implementations, reason = "servers of actix have no Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "servers of actix have no Debug"
+)]
 pub struct App {
     server: Server,
     metrics_server: Option<Server>,
@@ -89,7 +92,11 @@ impl App {
         let relay = state.config.relay.then(|| {
             metrics.add_role(Role::Relay);
             let pool = state.pools.background.clone();
-            Arc::new(Relay::new(&state.config, pool, metrics.clone().into_inner()))
+            Arc::new(Relay::new(
+                &state.config,
+                pool,
+                metrics.clone().into_inner(),
+            ))
         });
         let (server, address) = serve(state.config.bind, state.clone(), metrics.clone())?;
         let (metrics_server, metrics_address) = state
@@ -99,8 +106,21 @@ impl App {
             .transpose()?
             .unzip();
         // Last, because the keys would never be shown if a later step failed.
-        let demo = if state.config.demo_enabled() { create_demo(&state.config)? } else { None };
-        Ok(App { server, metrics_server, address, metrics_address, demo, state, relay, metrics })
+        let demo = if state.config.demo_enabled() {
+            create_demo(&state.config)?
+        } else {
+            None
+        };
+        Ok(App {
+            server,
+            metrics_server,
+            address,
+            metrics_address,
+            demo,
+            state,
+            relay,
+            metrics,
+        })
     }
 
     /// The bound address of the API, with the actual port.
@@ -151,16 +171,27 @@ impl App {
                 _ = requests_ended => Ok(()),
             }
         };
-        let work = background::run(stop, self.metrics_server, self.relay, drain.min(RELAY_DRAIN), drain, tasks);
+        let work = background::run(
+            stop,
+            self.metrics_server,
+            self.relay,
+            drain.min(RELAY_DRAIN),
+            drain,
+            tasks,
+        );
         let result = tokio::select! {
             result = try_join(work, requests) => result.map(drop),
             error = self.state.pools.watch() => Err(error),
         };
         // A frozen database must not delay the exit.
-        let used_keys = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state));
+        let used_keys =
+            tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state));
         // During a rolling deploy of a new secret, this process may have rejected webhooks after
         // the new one polled the shop.
-        if let (Ok(Err(error)), ()) = tokio::join!(used_keys, self.state.missed.write_all(&self.state.pools.writes)) {
+        if let (Ok(Err(error)), ()) = tokio::join!(
+            used_keys,
+            self.state.missed.write_all(&self.state.pools.writes)
+        ) {
             log::warn!(error:%; "cannot store when API keys were last used");
         }
         result
@@ -171,16 +202,25 @@ impl App {
         let pools = &self.state.pools;
         let metrics = || self.metrics.clone().into_inner();
         let mut tasks: Vec<Task> = vec![
-            ("the operation watcher", Box::pin(self.state.watch.clone().run(pools.reads.clone()))),
+            (
+                "the operation watcher",
+                Box::pin(self.state.watch.clone().run(pools.reads.clone())),
+            ),
             ("housekeeping", Box::pin(housekeeping(self.state.clone()))),
-            ("the scheduler for missed webhooks", Box::pin(schedule_missed_polls(self.state.clone()))),
+            (
+                "the scheduler for missed webhooks",
+                Box::pin(schedule_missed_polls(self.state.clone())),
+            ),
         ];
         if let Some(interval) = config.cleaner_interval {
             let cleaner = Cleaner::new(pools.background.clone());
             tasks.push(("the cleaner", Box::pin(cleaner.run(interval, metrics()))));
         }
         if self.metrics_server.is_some() {
-            tasks.push(("the collector", Box::pin(collector::run(pools.for_background().reads, metrics()))));
+            tasks.push((
+                "the collector",
+                Box::pin(collector::run(pools.for_background().reads, metrics())),
+            ));
         }
         if self.relay.is_some() {
             tasks.extend(background::workers(config, pools));
@@ -190,10 +230,23 @@ impl App {
 }
 
 /// Delivers the messages of one queue until none is due.
-pub async fn deliver(config: &Config, tenant_id: &TenantId, destination: Destination) -> Result<(), db::DbError> {
+pub async fn deliver(
+    config: &Config,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<(), db::DbError> {
     let pool = Pool::single(&config.database, config.pool_timeout);
-    let relay = Relay::new(config, pool, Arc::new(Metrics::new(PoolConnections::default)));
-    Arc::new(relay).serve(&outbox::Queue { tenant_id: tenant_id.clone(), destination }).await
+    let relay = Relay::new(
+        config,
+        pool,
+        Arc::new(Metrics::new(PoolConnections::default)),
+    );
+    Arc::new(relay)
+        .serve(&outbox::Queue {
+            tenant_id: tenant_id.clone(),
+            destination,
+        })
+        .await
 }
 
 /// The options that an operator still has to choose for a connection, one line each.
@@ -216,7 +269,11 @@ pub fn gateway(config: &Config, connection: &Connection) -> Result<Box<dyn Gatew
 }
 
 fn gateways(config: &Config) -> Gateways {
-    Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private)
+    Gateways::new(
+        config.secrets.clone(),
+        config.erp_timeout,
+        config.erp_allow_private,
+    )
 }
 
 /// Validates a connection before it is saved, without contacting the remote system.
@@ -247,7 +304,10 @@ async fn housekeeping(state: web::Data<AppState>) {
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
 async fn schedule_missed_polls(state: web::Data<AppState>) {
-    crate::workers::every("missed webhooks", MISSED_TICK, async || state.missed.write(&state.pools.writes).await).await;
+    crate::workers::every("missed webhooks", MISSED_TICK, async || {
+        state.missed.write(&state.pools.writes).await
+    })
+    .await;
 }
 
 async fn write_used_keys(state: &AppState) -> Result<(), db::DbError> {
@@ -255,7 +315,12 @@ async fn write_used_keys(state: &AppState) -> Result<(), db::DbError> {
     if used.is_empty() {
         return Ok(());
     }
-    state.pools.writes.run(move |db| last_use::write(db, &used)).await.map(drop)
+    state
+        .pools
+        .writes
+        .run(move |db| last_use::write(db, &used))
+        .await
+        .map(drop)
 }
 
 /// Open connections of the API. The systemd unit allows enough file descriptors for them.
@@ -283,7 +348,11 @@ fn serve(
             .configure(desk::configure)
             // CORS covers only the API. The desk authenticates by cookie, so it must stay
             // same-origin.
-            .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(api::configure))
+            .service(
+                web::scope("")
+                    .wrap(cors(&state.config.cors_origins))
+                    .configure(api::configure),
+            )
     };
     let server = HttpServer::new(app)
         .workers(workers)
@@ -294,7 +363,11 @@ fn serve(
         .shutdown_timeout(whole_seconds(drain))
         .disable_signals()
         .bind(bind)
-        .map_err(|error| StartError::Bind { setting: "ORDERS_BIND", address: bind, error })?;
+        .map_err(|error| StartError::Bind {
+            setting: "ORDERS_BIND",
+            address: bind,
+            error,
+        })?;
     let address = server.addrs()[0];
     Ok((server.run(), address))
 }
@@ -316,17 +389,23 @@ fn serve_metrics(
             .route("/metrics", web::get().to(metrics_page))
             .configure(|config| api::configure_probes(config, Arc::clone(&readiness).into()))
     };
-    let server = HttpServer::new(app).workers(1).disable_signals().bind(bind).map_err(|error| StartError::Bind {
-        setting: "ORDERS_METRICS_BIND",
-        address: bind,
-        error,
-    })?;
+    let server = HttpServer::new(app)
+        .workers(1)
+        .disable_signals()
+        .bind(bind)
+        .map_err(|error| StartError::Bind {
+            setting: "ORDERS_METRICS_BIND",
+            address: bind,
+            error,
+        })?;
     let address = server.addrs()[0];
     Ok((server.run(), address))
 }
 
 async fn metrics_page(metrics: web::Data<Metrics>) -> HttpResponse {
-    HttpResponse::Ok().content_type(Metrics::CONTENT_TYPE).body(metrics.render())
+    HttpResponse::Ok()
+        .content_type(Metrics::CONTENT_TYPE)
+        .body(metrics.render())
 }
 
 fn metrics_of(pools: &Pools) -> Metrics {
@@ -335,7 +414,11 @@ fn metrics_of(pools: &Pools) -> Metrics {
 }
 
 fn connections_of(usage: Usage) -> PoolConnections {
-    PoolConnections { idle: usage.idle, in_use: usage.open - usage.idle, max: usage.max }
+    PoolConnections {
+        idle: usage.idle,
+        in_use: usage.open - usage.idle,
+        max: usage.max,
+    }
 }
 
 /// Allows and exposes the headers of the OpenAPI spec. Credentials are not allowed: every request
@@ -366,7 +449,9 @@ fn cors(origins: &CorsOrigins) -> Cors {
         .max_age(3600);
     match origins {
         CorsOrigins::Any => cors.allow_any_origin().send_wildcard(),
-        CorsOrigins::These(origins) => origins.iter().fold(cors, |cors, origin| cors.allowed_origin(origin)),
+        CorsOrigins::These(origins) => origins
+            .iter()
+            .fold(cors, |cors, origin| cors.allowed_origin(origin)),
     }
 }
 
@@ -376,7 +461,12 @@ const DEMO_TENANT: &TenantId = &TenantId::from_static("demo");
 const DEMO_KEY_LIFETIME: Duration = Duration::from_hours(30 * 24);
 
 /// The scopes that the desk's actions need.
-const DESK_SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
+const DESK_SCOPES: &[&str] = &[
+    "orders:read",
+    "orders:write",
+    "operations:read",
+    "operations:manage",
+];
 
 /// The demo tenant's API keys. Only their hashes are stored.
 #[allow(missing_debug_implementations, reason = "they are secrets")]
@@ -394,11 +484,31 @@ fn create_demo(config: &Config) -> Result<Option<DemoKeys>, StartError> {
     if !api_key::has_no_tenants(&mut db).map_err(KeyError::from)? {
         return Ok(None);
     }
-    let scopes: Vec<&str> = SCOPES.iter().map(|(name, _)| *name).filter(|name| *name != "operations:manage").collect();
-    let shop = api_key::issue_for(&mut db, DEMO_TENANT, "shop", &scopes, Some(DEMO_KEY_LIFETIME))?;
-    let desk = api_key::issue_for(&mut db, DEMO_TENANT, "desk", DESK_SCOPES, Some(DEMO_KEY_LIFETIME))?;
-    for (destination, kind) in [(Destination::Erp, sandbox::KIND), (Destination::Mail, connectors::SANDBOX)] {
-        relay::connect(&mut db, &Connection::new(DEMO_TENANT, destination, kind)).map_err(KeyError::from)?;
+    let scopes: Vec<&str> = SCOPES
+        .iter()
+        .map(|(name, _)| *name)
+        .filter(|name| *name != "operations:manage")
+        .collect();
+    let shop = api_key::issue_for(
+        &mut db,
+        DEMO_TENANT,
+        "shop",
+        &scopes,
+        Some(DEMO_KEY_LIFETIME),
+    )?;
+    let desk = api_key::issue_for(
+        &mut db,
+        DEMO_TENANT,
+        "desk",
+        DESK_SCOPES,
+        Some(DEMO_KEY_LIFETIME),
+    )?;
+    for (destination, kind) in [
+        (Destination::Erp, sandbox::KIND),
+        (Destination::Mail, connectors::SANDBOX),
+    ] {
+        relay::connect(&mut db, &Connection::new(DEMO_TENANT, destination, kind))
+            .map_err(KeyError::from)?;
     }
     Ok(Some(DemoKeys { shop, desk }))
 }

@@ -21,7 +21,10 @@ use crate::workers::relay::Relay;
 
 /// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
 /// lock.
-#[allow(missing_debug_implementations, reason = "servers of actix have no Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "servers of actix have no Debug"
+)]
 pub struct StandaloneRelay {
     relay: Arc<Relay>,
     metrics_server: Option<Server>,
@@ -39,11 +42,24 @@ impl StandaloneRelay {
         let pools = Pools::single(&config.database, config.pool_timeout)?;
         let metrics = web::Data::new(metrics_of(&pools));
         metrics.add_role(Role::Relay);
-        let relay = Arc::new(Relay::new(&config, pools.background.clone(), metrics.clone().into_inner()));
+        let relay = Arc::new(Relay::new(
+            &config,
+            pools.background.clone(),
+            metrics.clone().into_inner(),
+        ));
         let readiness = Arc::new(Readiness::new(&config, &pools));
-        let (metrics_server, metrics_address) =
-            config.metrics_bind.map(|bind| serve_metrics(bind, metrics, readiness)).transpose()?.unzip();
-        Ok(StandaloneRelay { relay, metrics_server, metrics_address, config, pools })
+        let (metrics_server, metrics_address) = config
+            .metrics_bind
+            .map(|bind| serve_metrics(bind, metrics, readiness))
+            .transpose()?
+            .unzip();
+        Ok(StandaloneRelay {
+            relay,
+            metrics_server,
+            metrics_address,
+            config,
+            pools,
+        })
     }
 
     /// The bound address of the metrics endpoint, if enabled.
@@ -61,7 +77,14 @@ impl StandaloneRelay {
         let reschedule_polls = async || Missed::default().write_all(&self.pools.writes).await;
         let (stops, stopped) = oneshot::channel::<()>();
         let stop = background::stop_signal().inspect(|_| drop(stops));
-        let work = background::run(stop, self.metrics_server, Some(self.relay), drain, drain, tasks);
+        let work = background::run(
+            stop,
+            self.metrics_server,
+            Some(self.relay),
+            drain,
+            drain,
+            tasks,
+        );
         let result = tokio::select! {
             (result, ()) = join(work, stopped.then(|_| reschedule_polls())) => result,
             error = self.pools.watch() => Err(error),

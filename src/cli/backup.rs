@@ -23,7 +23,11 @@ pub(crate) fn restore(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Res
     let restore = Restore::begin(url, from, with_journal)?;
     let (pending, now) = mark_possibly_delivered(&restore.url())?;
     if let Some(old) = restore.finish(now)? {
-        writeln!(stdout(), "the previous database was moved to {}", old.display())?;
+        writeln!(
+            stdout(),
+            "the previous database was moved to {}",
+            old.display()
+        )?;
     }
     writeln!(stdout(), "{url} was restored from {}", from.display())?;
     print_next_steps(pending)
@@ -32,7 +36,10 @@ pub(crate) fn restore(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Res
 /// Prepares a PostgreSQL database that was restored with its own tools.
 pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), CliError> {
     // Migrating an empty database would make a failed restore look complete.
-    if !db::migration_status(url)?.iter().any(|migration| migration.is_applied) {
+    if !db::migration_status(url)?
+        .iter()
+        .any(|migration| migration.is_applied)
+    {
         return Err("the database is empty; restore the backup into it first".into());
     }
     let (pending, _) = mark_possibly_delivered(url)?;

@@ -16,8 +16,14 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
     }
-    if wanted.secret_name.as_ref().is_some_and(|name| !name.starts_with(SECRET_PREFIX)) {
-        return Err(format!("--secret-env must name a variable that begins with {SECRET_PREFIX}").into());
+    if wanted
+        .secret_name
+        .as_ref()
+        .is_some_and(|name| !name.starts_with(SECRET_PREFIX))
+    {
+        return Err(
+            format!("--secret-env must name a variable that begins with {SECRET_PREFIX}").into(),
+        );
     }
     app::check_connection(config, wanted)?;
     let before = connection::find(db, tenant, wanted.destination)?;
@@ -27,10 +33,19 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
         // Withdraw the pending messages now. An ERP connected before the next relay tick must not
         // receive them.
         actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.destination))?;
-        let what = if wanted.destination.is_shop() { "connection to this shop" } else { "ERP" };
-        report(format!("tenant '{tenant}' has no {what}; {waiting} pending messages are withdrawn"));
+        let what = if wanted.destination.is_shop() {
+            "connection to this shop"
+        } else {
+            "ERP"
+        };
+        report(format!(
+            "tenant '{tenant}' has no {what}; {waiting} pending messages are withdrawn"
+        ));
     } else {
-        report(format!("tenant '{tenant}' is connected to '{}'; {waiting} messages are pending", wanted.kind));
+        report(format!(
+            "tenant '{tenant}' is connected to '{}'; {waiting} messages are pending",
+            wanted.kind
+        ));
     }
     if in_doubt > 0 {
         report(format!(
@@ -39,9 +54,13 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
         ));
     }
     if let Some(name) = &wanted.secret_name {
-        report(format!("restart the service if it was already running when {name} was set"));
+        report(format!(
+            "restart the service if it was already running when {name} was set"
+        ));
     }
-    let Some(saved) = connection::find(db, tenant, wanted.destination)? else { return Ok(()) };
+    let Some(saved) = connection::find(db, tenant, wanted.destination)? else {
+        return Ok(());
+    };
     if let Some(before) = before {
         print_dropped_mappings(&before, &saved)?;
     }
@@ -52,8 +71,15 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
 
 fn print_dropped_mappings(before: &Connection, saved: &Connection) -> Result<(), CliError> {
     let kept = saved.read_mappings()?;
-    for (source, target) in before.read_mappings()?.all().filter(|(source, _)| kept.get(source).is_none()) {
-        report(printable(&format!("dropped a mapping for the previous ERP: {} to {target}", source.label())));
+    for (source, target) in before
+        .read_mappings()?
+        .all()
+        .filter(|(source, _)| kept.get(source).is_none())
+    {
+        report(printable(&format!(
+            "dropped a mapping for the previous ERP: {} to {target}",
+            source.label()
+        )));
     }
     Ok(())
 }
@@ -61,10 +87,16 @@ fn print_dropped_mappings(before: &Connection, saved: &Connection) -> Result<(),
 /// Prints what operators have set at the desk, which `set` keeps.
 fn print_operator_settings(connection: &Connection) -> Result<(), CliError> {
     if let Some(since) = connection.paused_at {
-        report(format!("paused at the desk since {}; nothing is sent until it is resumed there", db::rfc3339(since)));
+        report(format!(
+            "paused at the desk since {}; nothing is sent until it is resumed there",
+            db::rfc3339(since)
+        ));
     }
     for (source, target) in connection.read_mappings()?.all() {
-        report(printable(&format!("mapped at the desk, which overrides the options: {} to {target}", source.label())));
+        report(printable(&format!(
+            "mapped at the desk, which overrides the options: {} to {target}",
+            source.label()
+        )));
     }
     Ok(())
 }
@@ -75,7 +107,10 @@ fn print_choices(config: &Config, connection: &Connection) {
     match actix_web::rt::System::new().block_on(app::choices(config, connection)) {
         Ok(choices) => choices.iter().for_each(|choice| report(printable(choice))),
         Err(failure) => {
-            report(format!("the remote system could not be checked yet: {}", printable(&failure.to_string())));
+            report(format!(
+                "the remote system could not be checked yet: {}",
+                printable(&failure.to_string())
+            ));
         }
     }
 }
@@ -87,22 +122,38 @@ pub(super) fn reject_unsupported(kind: &str, mut options: Vec<String>) -> Result
     }
     options.sort();
     let options = options.join(", --");
-    Err(format!("a connection of kind '{kind}' has no --{options}; omit it, or choose another kind").into())
+    Err(format!(
+        "a connection of kind '{kind}' has no --{options}; omit it, or choose another kind"
+    )
+    .into())
 }
 
 /// Contacts the remote system of a connection and reports any problem.
-pub(super) fn check(config: &Config, db: &mut Db, tenant: &TenantId, destination: Destination) -> Result<(), CliError> {
+pub(super) fn check(
+    config: &Config,
+    db: &mut Db,
+    tenant: &TenantId,
+    destination: Destination,
+) -> Result<(), CliError> {
     let found = connection::find(db, tenant, destination)?.ok_or_else(|| match destination {
         Destination::Erp | Destination::Refunds => {
             format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection")
         }
-        Destination::Mail => format!("tenant '{tenant}' has no mail server; 'mail set' creates the connection"),
+        Destination::Mail => {
+            format!("tenant '{tenant}' has no mail server; 'mail set' creates the connection")
+        }
         Destination::Shop(_) => {
-            format!("tenant '{tenant}' has no connection to {destination}; 'shop notify' creates it")
+            format!(
+                "tenant '{tenant}' has no connection to {destination}; 'shop notify' creates it"
+            )
         }
     })?;
     if let (Some(until), Some(reason)) = (found.paused_until, &found.pause_reason) {
-        report(format!("paused until {}: {}", db::rfc3339(until), printable(reason)));
+        report(format!(
+            "paused until {}: {}",
+            db::rfc3339(until),
+            printable(reason)
+        ));
     }
     print_operator_settings(&found)?;
     if let Some(error) = &found.poll_error {
@@ -110,7 +161,9 @@ pub(super) fn check(config: &Config, db: &mut Db, tenant: &TenantId, destination
     }
     let now = db.now()?;
     let status = actix_web::rt::System::new().block_on(relay::ping(config, &found, now));
-    report(printable(&status.map_err(|failure| printable(&failure.to_string()))?));
+    report(printable(
+        &status.map_err(|failure| printable(&failure.to_string()))?,
+    ));
     print_choices(config, &found);
     Ok(())
 }

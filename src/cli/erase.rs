@@ -38,7 +38,15 @@ pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
         (Some(order_id), _) => Target::Order(order_id),
         (None, customer) => Target::Customer(customer.as_deref().unwrap_or_default()),
     };
-    let orders = erase::erase(&mut open_existing(config)?, &args.tenant, target, &args.reason)?;
-    writeln!(stdout(), "{orders} orders erased; backups, logs, the shop and the ERP may still hold the data")?;
+    let orders = erase::erase(
+        &mut open_existing(config)?,
+        &args.tenant,
+        target,
+        &args.reason,
+    )?;
+    writeln!(
+        stdout(),
+        "{orders} orders erased; backups, logs, the shop and the ERP may still hold the data"
+    )?;
     Ok(())
 }

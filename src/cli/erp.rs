@@ -48,11 +48,15 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     match command {
         Command::Set(Set { tenant, erp }) => {
             let mut wanted = erp.connection(&tenant)?;
-            let previous =
-                find(&mut db, &tenant, Destination::Erp)?.map(|previous| previous.options).unwrap_or_default();
+            let previous = find(&mut db, &tenant, Destination::Erp)?
+                .map(|previous| previous.options)
+                .unwrap_or_default();
             wanted.options = settlement::with_start(wanted.options, &previous, db.now()?);
             connection::set(config, &mut db, &wanted)?;
-            print_bookkeeping(Bookkeeping::read(&previous), Bookkeeping::read(&wanted.options));
+            print_bookkeeping(
+                Bookkeeping::read(&previous),
+                Bookkeeping::read(&wanted.options),
+            );
             ErpPoller::renew_key(&mut db, &tenant)?;
         }
         Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Erp)?,
@@ -68,8 +72,13 @@ fn print_bookkeeping(old: Bookkeeping, new: Bookkeeping) {
         ("--pay-out-refunds", old.pay_out_since, new.pay_out_since),
     ] {
         match (old, new) {
-            (_, Some(since)) => report(format!("{option} covers what happens from {} on", rfc3339(since))),
-            (Some(_), None) => report(format!("{option} is now off; if it is set again, it starts anew")),
+            (_, Some(since)) => report(format!(
+                "{option} covers what happens from {} on",
+                rfc3339(since)
+            )),
+            (Some(_), None) => report(format!(
+                "{option} is now off; if it is set again, it starts anew"
+            )),
             (None, None) => {}
         }
     }

@@ -39,7 +39,9 @@ pub(crate) enum Command {
 
 fn lifetime(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_mins(1)..=Duration::from_hours(3650 * 24);
-    let lifetime = humantime::parse_duration(text).ok().filter(|lifetime| allowed.contains(lifetime));
+    let lifetime = humantime::parse_duration(text)
+        .ok()
+        .filter(|lifetime| allowed.contains(lifetime));
     lifetime.ok_or_else(|| "expected a duration from 1m to 3650d, such as 90d".to_owned())
 }
 
@@ -47,17 +49,28 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     let url = &config.database;
     let mut db = open_existing(config)?;
     match command {
-        Command::Add { tenant, client, scopes, expires } => {
+        Command::Add {
+            tenant,
+            client,
+            scopes,
+            expires,
+        } => {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.trim()).collect();
             let key = api_key::issue_for(&mut db, &tenant, &client, &scopes, expires)?;
             // Standard output holds only the key, for scripts.
-            hint(format!("API key for tenant '{tenant}', client '{client}' in {} (shown only once):", absolute(url)));
+            hint(format!(
+                "API key for tenant '{tenant}', client '{client}' in {} (shown only once):",
+                absolute(url)
+            ));
             writeln!(stdout(), "{key}")?;
         }
         Command::List => list(&mut db)?,
         Command::Revoke { key_id } => {
             api_key::revoke(&mut db, &key_id)?;
-            writeln!(stdout(), "{key_id} is revoked; new requests with it are rejected")?;
+            writeln!(
+                stdout(),
+                "{key_id} is revoked; new requests with it are rejected"
+            )?;
         }
     }
     Ok(())
@@ -66,24 +79,44 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
 /// Makes a SQLite path absolute, for display.
 fn absolute(url: &DatabaseUrl) -> DatabaseUrl {
     match url {
-        DatabaseUrl::Sqlite(path) => DatabaseUrl::Sqlite(path.canonicalize().unwrap_or_else(|_| path.clone())),
+        DatabaseUrl::Sqlite(path) => {
+            DatabaseUrl::Sqlite(path.canonicalize().unwrap_or_else(|_| path.clone()))
+        }
         DatabaseUrl::Postgres(_) => url.clone(),
     }
 }
 
 fn list(db: &mut Db) -> Result<(), CliError> {
     let now = db.now()?;
-    writeln!(stdout(), "ID\tTENANT\tCLIENT\tSCOPES\tCREATED\tVALIDITY\tLAST USE")?;
+    writeln!(
+        stdout(),
+        "ID\tTENANT\tCLIENT\tSCOPES\tCREATED\tVALIDITY\tLAST USE"
+    )?;
     for key in api_key::list(db)? {
-        let KeyInfo { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_at, is_revoked } = key;
+        let KeyInfo {
+            key_id,
+            tenant_id,
+            client_id,
+            scopes,
+            created_at,
+            ends_at,
+            last_used_at,
+            is_revoked,
+        } = key;
         let validity = match ends_at {
             None => "valid".to_owned(),
             Some(end) if end > now && !is_revoked => format!("valid until {}", db::rfc3339(end)),
             Some(end) => format!("ended {}", db::rfc3339(end)),
         };
-        let used = last_used_at.map_or_else(|| "never used".to_owned(), |at| format!("used {}", db::rfc3339(at)));
+        let used = last_used_at.map_or_else(
+            || "never used".to_owned(),
+            |at| format!("used {}", db::rfc3339(at)),
+        );
         let issued = db::rfc3339(created_at);
-        writeln!(stdout(), "{key_id}\t{tenant_id}\t{client_id}\t{scopes}\t{issued}\t{validity}\t{used}")?;
+        writeln!(
+            stdout(),
+            "{key_id}\t{tenant_id}\t{client_id}\t{scopes}\t{issued}\t{validity}\t{used}"
+        )?;
     }
     Ok(())
 }

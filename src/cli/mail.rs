@@ -53,14 +53,41 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
 }
 
 fn connect(config: &Config, db: &mut Db, set: Set) -> Result<(), CliError> {
-    let Set { tenant, kind, url, from, user, secret_env: secret_name } = set;
+    let Set {
+        tenant,
+        kind,
+        url,
+        from,
+        user,
+        secret_env: secret_name,
+    } = set;
     let bare = Connection::new(&tenant, Destination::Mail, &kind);
     if kind != SMTP {
-        let options = [("url", url), ("from", from), ("user", user), ("secret-env", secret_name)];
-        let given = options.into_iter().filter_map(|(name, given)| given.map(|_| name.to_owned()));
+        let options = [
+            ("url", url),
+            ("from", from),
+            ("user", user),
+            ("secret-env", secret_name),
+        ];
+        let given = options
+            .into_iter()
+            .filter_map(|(name, given)| given.map(|_| name.to_owned()));
         reject_unsupported(&kind, given.collect())?;
         return connection::set(config, db, &bare);
     }
-    let options = Sender { from: from.as_deref().unwrap_or_default(), user: user.as_deref() }.options();
-    connection::set(config, db, &Connection { url, secret_name, options, ..bare })
+    let options = Sender {
+        from: from.as_deref().unwrap_or_default(),
+        user: user.as_deref(),
+    }
+    .options();
+    connection::set(
+        config,
+        db,
+        &Connection {
+            url,
+            secret_name,
+            options,
+            ..bare
+        },
+    )
 }

@@ -44,12 +44,21 @@ pub(crate) fn run(config: &Config, migrate: &Migrate) -> Result<ExitCode, CliErr
             for version in &applied {
                 progress(config, &format!("applied {version}"))?;
             }
-            progress(config, &format!("{url} is up to date; migrations applied now: {}", applied.len()))?;
+            progress(
+                config,
+                &format!(
+                    "{url} is up to date; migrations applied now: {}",
+                    applied.len()
+                ),
+            )?;
         }
         Some(Command::Status) => return status(url),
         Some(Command::DeleteAllData { .. }) => {
             let reverted = db::revert(url)?;
-            progress(config, &format!("{url} is empty; migrations reverted: {}", reverted.len()))?;
+            progress(
+                config,
+                &format!("{url} is empty; migrations reverted: {}", reverted.len()),
+            )?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -67,9 +76,29 @@ fn progress(config: &Config, line: &str) -> io::Result<()> {
 fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {
     let migrations = db::migration_status(url)?;
     for migration in &migrations {
-        writeln!(stdout(), "{} {}", if migration.is_applied { "applied" } else { "pending" }, migration.name)?;
+        writeln!(
+            stdout(),
+            "{} {}",
+            if migration.is_applied {
+                "applied"
+            } else {
+                "pending"
+            },
+            migration.name
+        )?;
     }
-    let pending = migrations.iter().filter(|migration| !migration.is_applied).count();
-    writeln!(stdout(), "{url}: {} applied, {pending} pending", migrations.len() - pending)?;
-    Ok(if pending == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let pending = migrations
+        .iter()
+        .filter(|migration| !migration.is_applied)
+        .count();
+    writeln!(
+        stdout(),
+        "{url}: {} applied, {pending} pending",
+        migrations.len() - pending
+    )?;
+    Ok(if pending == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }

@@ -43,6 +43,12 @@ pub(crate) fn hint(line: impl Display) {
 /// Escapes control characters, so that text from a shop or an ERP cannot manipulate the terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars()
-        .map(|character| if character.is_control() { character.escape_default().to_string() } else { character.into() })
+        .map(|character| {
+            if character.is_control() {
+                character.escape_default().to_string()
+            } else {
+                character.into()
+            }
+        })
         .collect()
 }

@@ -56,7 +56,10 @@ impl Address {
     fn get(&self) -> (Channel, &str) {
         match &self.email {
             Some(address) => (Channel::Email, address),
-            None => (Channel::Webhook, self.webhook_env.as_deref().unwrap_or_default()),
+            None => (
+                Channel::Webhook,
+                self.webhook_env.as_deref().unwrap_or_default(),
+            ),
         }
     }
 }
@@ -72,7 +75,13 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         }
         Command::List => {
             for tenant_id in api_key::tenants(&mut db)? {
-                for Recipient { address, sent_at, error, .. } in recipients::of_tenant(&mut db, &tenant_id)? {
+                for Recipient {
+                    address,
+                    sent_at,
+                    error,
+                    ..
+                } in recipients::of_tenant(&mut db, &tenant_id)?
+                {
                     let sent = sent_at.map_or_else(|| "never".to_owned(), db::rfc3339);
                     let error = printable(&error.unwrap_or_default());
                     writeln!(stdout(), "{tenant_id}\t{address}\tnotified {sent}\t{error}")?;
@@ -83,14 +92,21 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     Ok(())
 }
 
-fn add(config: &Config, db: &mut Db, name: &RecipientName, desk_url: Option<String>) -> Result<(), CliError> {
+fn add(
+    config: &Config,
+    db: &mut Db,
+    name: &RecipientName,
+    desk_url: Option<String>,
+) -> Result<(), CliError> {
     let tenant = &name.tenant;
     let (channel, address) = name.address.get();
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
     }
     if channel == Channel::Webhook && !address.starts_with(SECRET_PREFIX) {
-        return Err(format!("--webhook-env must name a variable that begins with {SECRET_PREFIX}").into());
+        return Err(
+            format!("--webhook-env must name a variable that begins with {SECRET_PREFIX}").into(),
+        );
     }
     let recipient = Recipient {
         tenant_id: tenant.clone(),
@@ -102,17 +118,35 @@ fn add(config: &Config, db: &mut Db, name: &RecipientName, desk_url: Option<Stri
         error: None,
     };
     let text = "You will be notified here when orders need attention or a connection is down, and when that is over.";
-    let trial = Notification { subject: "Test notification".to_owned(), paragraphs: vec![text.to_owned()] };
+    let trial = Notification {
+        subject: "Test notification".to_owned(),
+        paragraphs: vec![text.to_owned()],
+    };
     let mail = connection::find(db, tenant, Destination::Mail)?;
     let now = db.now()?;
-    let notifier = Notifier::new(config, &Pools::single(&config.database, config.pool_timeout)?);
-    let sent = actix_web::rt::System::new().block_on(notifier.send(&recipient, mail.as_ref(), &trial, now));
-    sent.map_err(|failure| format!("the test notification failed: {}", printable(&failure.to_string())))?;
+    let notifier = Notifier::new(
+        config,
+        &Pools::single(&config.database, config.pool_timeout)?,
+    );
+    let sent = actix_web::rt::System::new().block_on(notifier.send(
+        &recipient,
+        mail.as_ref(),
+        &trial,
+        now,
+    ));
+    sent.map_err(|failure| {
+        format!(
+            "the test notification failed: {}",
+            printable(&failure.to_string())
+        )
+    })?;
 
     recipients::add(db, tenant, channel, address, recipient.desk_url.as_deref())?;
     hint("Added, and a test notification was sent.");
     if channel == Channel::Webhook {
-        hint(format!("Restart the service if it was already running when {address} was set."));
+        hint(format!(
+            "Restart the service if it was already running when {address} was set."
+        ));
     }
     Ok(())
 }

@@ -38,7 +38,11 @@ pub(crate) struct Reconcile {
 pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliError> {
     match compare(config, args) {
         Ok(summary) if summary.not_compared > 0 => Ok(ExitCode::from(TROUBLE)),
-        Ok(summary) => Ok(if summary.is_equal() { ExitCode::SUCCESS } else { ExitCode::from(DIFFERENT) }),
+        Ok(summary) => Ok(if summary.is_equal() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::from(DIFFERENT)
+        }),
         Err(error) if crate::is_broken_pipe(error.as_ref()) => Err(error),
         Err(error) => {
             hint(format!("order-service: {error}"));
@@ -49,24 +53,38 @@ pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliErro
 
 fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
     let found = connection::find(&mut open_existing(config)?, &args.tenant, Destination::Erp)?;
-    let found =
-        found.ok_or_else(|| format!("tenant '{}' has no ERP; 'erp set' creates the connection", args.tenant))?;
+    let found = found.ok_or_else(|| {
+        format!(
+            "tenant '{}' has no ERP; 'erp set' creates the connection",
+            args.tenant
+        )
+    })?;
     if found.kind == sandbox::KIND {
-        return Err("the sandbox keeps its orders in the memory of the server; there is nothing to compare".into());
+        return Err(
+            "the sandbox keeps its orders in the memory of the server; there is nothing to compare"
+                .into(),
+        );
     }
     let gateway = app::gateway(config, &found)?;
     let pool = Pool::single(&config.database, config.pool_timeout);
-    let reconciler = Reconciler::new(pool, gateway, &args.tenant, args.since, config.relay_parallel);
+    let reconciler = Reconciler::new(
+        pool,
+        gateway,
+        &args.tenant,
+        args.since,
+        config.relay_parallel,
+    );
     let progress = progress();
     let mut written = Ok(());
-    let compared = actix_web::rt::System::new().block_on(reconciler.run(args.fix, |event| match event {
-        Event::Orders(count) => progress.set_length(count.unsigned_abs()),
-        Event::Compared(count) => progress.inc(count),
-        Event::Found(finding) => {
-            let line = progress.suspend(|| write_finding(&finding));
-            written = std::mem::replace(&mut written, Ok(())).and(line);
-        }
-    }));
+    let compared =
+        actix_web::rt::System::new().block_on(reconciler.run(args.fix, |event| match event {
+            Event::Orders(count) => progress.set_length(count.unsigned_abs()),
+            Event::Compared(count) => progress.inc(count),
+            Event::Found(finding) => {
+                let line = progress.suspend(|| write_finding(&finding));
+                written = std::mem::replace(&mut written, Ok(())).and(line);
+            }
+        }));
     progress.finish_and_clear();
     written?;
     let summary = compared?;
@@ -79,8 +97,8 @@ fn progress() -> ProgressBar {
     if !stderr().is_terminal() {
         return ProgressBar::hidden();
     }
-    let style =
-        ProgressStyle::with_template("{bar:40} {pos}/{len} orders, {eta} left").expect("the template is constant");
+    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} orders, {eta} left")
+        .expect("the template is constant");
     ProgressBar::no_length().with_style(style)
 }
 
@@ -98,7 +116,15 @@ fn write_finding(finding: &Finding) -> io::Result<()> {
 }
 
 fn write_summary(summary: &Summary) -> io::Result<()> {
-    let Summary { compared, not_compared, pending, missing, extra, different, queued } = summary;
+    let Summary {
+        compared,
+        not_compared,
+        pending,
+        missing,
+        extra,
+        different,
+        queued,
+    } = summary;
     let extra = extra.map_or_else(|| "unknown".to_owned(), |extra| extra.to_string());
     writeln!(
         stdout(),
@@ -116,5 +142,7 @@ fn timestamp(text: &str) -> Result<Timestamp, String> {
         return Ok(day.and_time(NaiveTime::MIN));
     }
     let timestamp = DateTime::parse_from_rfc3339(text).map(|timestamp| timestamp.naive_utc());
-    timestamp.map_err(|_| "expected a date such as 2026-11-01, or a time such as 2026-11-01T08:00:00Z".to_owned())
+    timestamp.map_err(|_| {
+        "expected a date such as 2026-11-01, or a time such as 2026-11-01T08:00:00Z".to_owned()
+    })
 }

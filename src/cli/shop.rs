@@ -117,8 +117,11 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::Set(args) => set(config, &mut db, &args)?,
         Command::Notify(args) => notify(config, &mut db, args)?,
         Command::Check(shop_name) => {
-            let outbound =
-                order_service::store::connection::find(&mut db, &shop_name.tenant, destination(&shop_name)?)?;
+            let outbound = order_service::store::connection::find(
+                &mut db,
+                &shop_name.tenant,
+                destination(&shop_name)?,
+            )?;
             if let Some(outbound) = outbound.filter(|outbound| outbound.kind != NO_ERP) {
                 connection::check(config, &mut db, &shop_name.tenant, outbound.destination)?;
                 // A custom shop only receives notifications; it sends its orders through the API.
@@ -130,15 +133,35 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             check(config, &mut db, &shop)?;
         }
         Command::List => {
-            for Shop { tenant_id, channel, kind, path, paused_at, .. } in shop::all(&mut db)? {
-                let state = paused_at.map_or_else(|| "working".to_owned(), |at| format!("paused {}", db::rfc3339(at)));
-                writeln!(stdout(), "{tenant_id}\t{channel}\t{kind}\t{}{path}\t{state}", shop::WEBHOOK_PREFIX)?;
+            for Shop {
+                tenant_id,
+                channel,
+                kind,
+                path,
+                paused_at,
+                ..
+            } in shop::all(&mut db)?
+            {
+                let state = paused_at.map_or_else(
+                    || "working".to_owned(),
+                    |at| format!("paused {}", db::rfc3339(at)),
+                );
+                writeln!(
+                    stdout(),
+                    "{tenant_id}\t{channel}\t{kind}\t{}{path}\t{state}",
+                    shop::WEBHOOK_PREFIX
+                )?;
             }
         }
         Command::Pause(shop_name) => {
             let known = find(&mut db, &shop_name)?;
             let now = db.now()?;
-            shop::set_paused(&mut db, &known.tenant_id, &known.channel, known.paused_at.or(Some(now)))?;
+            shop::set_paused(
+                &mut db,
+                &known.tenant_id,
+                &known.channel,
+                known.paused_at.or(Some(now)),
+            )?;
         }
         Command::Resume(shop_name) => {
             let known = find(&mut db, &shop_name)?;
@@ -150,7 +173,9 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
 
 fn find(db: &mut Db, ShopName { tenant, channel }: &ShopName) -> Result<Shop, CliError> {
     let found = shop::find(db, tenant, channel)?;
-    Ok(found.ok_or_else(|| format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them"))?)
+    Ok(found.ok_or_else(|| {
+        format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them")
+    })?)
 }
 
 fn destination(shop_name: &ShopName) -> Result<Destination, CliError> {
@@ -158,14 +183,26 @@ fn destination(shop_name: &ShopName) -> Result<Destination, CliError> {
 }
 
 fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
-    let Notify { shop_name, kind, url, secret_env: secret_name, note, unknown_outcome } = args;
+    let Notify {
+        shop_name,
+        kind,
+        url,
+        secret_env: secret_name,
+        note,
+        unknown_outcome,
+    } = args;
     let unsupported = [
         ("url", url.is_some() && kind == NO_ERP),
         ("note", note.is_some() && connectors::shop(&kind).is_none()),
-        ("unknown-outcome", unknown_outcome.is_some() && kind != "webhook"),
+        (
+            "unknown-outcome",
+            unknown_outcome.is_some() && kind != "webhook",
+        ),
     ];
-    let unsupported =
-        unsupported.into_iter().filter(|(_, is_unsupported)| *is_unsupported).map(|(name, _)| name.to_owned());
+    let unsupported = unsupported
+        .into_iter()
+        .filter(|(_, is_unsupported)| *is_unsupported)
+        .map(|(name, _)| name.to_owned());
     connection::reject_unsupported(&kind, unsupported.collect())?;
     let options = match (note, unknown_outcome) {
         (Some(note), _) => json!({ "note": note }),
@@ -173,7 +210,16 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
         _ => json!({}),
     };
     let bare = Connection::new(&shop_name.tenant, destination(&shop_name)?, &kind);
-    connection::set(config, db, &Connection { url, secret_name, options: options.to_string(), ..bare })
+    connection::set(
+        config,
+        db,
+        &Connection {
+            url,
+            secret_name,
+            options: options.to_string(),
+            ..bare
+        },
+    )
 }
 
 fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
@@ -184,35 +230,59 @@ fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
     }
     hint(connector.setup_instructions(&shop.secret_name));
     save(db, &shop, args.from)?;
-    writeln!(stdout(), "http://{}{}{}", config.bind, shop::WEBHOOK_PREFIX, shop.path)?;
+    writeln!(
+        stdout(),
+        "http://{}{}{}",
+        config.bind,
+        shop::WEBHOOK_PREFIX,
+        shop.path
+    )?;
     Ok(())
 }
 
 /// Validates the options, and returns the shop that they describe without saving it.
-fn prepare(config: &Config, db: &mut Db, args: &Set) -> Result<(Shop, &'static dyn ShopConnector), CliError> {
+fn prepare(
+    config: &Config,
+    db: &mut Db,
+    args: &Set,
+) -> Result<(Shop, &'static dyn ShopConnector), CliError> {
     let ShopName { tenant, channel } = &args.shop_name;
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
     }
     if !shop::is_channel(channel) {
-        return Err("--channel must have 1 to 64 visible ASCII characters, such as woocommerce/sk".into());
+        return Err(
+            "--channel must have 1 to 64 visible ASCII characters, such as woocommerce/sk".into(),
+        );
     }
     if let Some(name) = &args.api_key_env {
         if name.starts_with(SECRET_PREFIX) && config.secrets.get(name).is_none() {
-            return Err(format!("the variable {name} is not set. Write it into .env, as {name}=ck_…:cs_…").into());
+            return Err(format!(
+                "the variable {name} is not set. Write it into .env, as {name}=ck_…:cs_…"
+            )
+            .into());
         }
         check_secret(config, "--api-key-env", name)?;
     }
     let known = shop::find(db, tenant, channel)?;
     if let Some(url) = args.url.as_deref().filter(|_| known.is_none()) {
-        let has_url = |other: &Shop| other.url.as_deref().is_some_and(|other| base_url(other) == base_url(url));
+        let has_url = |other: &Shop| {
+            other
+                .url
+                .as_deref()
+                .is_some_and(|other| base_url(other) == base_url(url))
+        };
         if let Some(other) = shop::of_tenant(db, tenant)?.into_iter().find(has_url) {
             return Err(second_channel(&other.channel));
         }
     }
     let connector = connectors::shop(&args.kind).ok_or("there is no connector of this --kind")?;
     let (settings, since) = settings(db, connector, args, known.as_ref())?;
-    if args.from.is_none() && known.as_ref().is_some_and(|known| known.settings != settings) {
+    if args.from.is_none()
+        && known
+            .as_ref()
+            .is_some_and(|known| known.settings != settings)
+    {
         hint(
             "The settings have changed. Orders that the old ones skipped are imported only if you add --from with their date.",
         );
@@ -221,19 +291,46 @@ fn prepare(config: &Config, db: &mut Db, args: &Set) -> Result<(Shop, &'static d
         known
     } else {
         let new = shop::new(db, tenant, channel, connector.kind(), &args.secret_env)?;
-        Shop { seen_until: since.map_or(new.seen_until, |since| since.and_time(NaiveTime::MIN)), ..new }
+        Shop {
+            seen_until: since.map_or(new.seen_until, |since| since.and_time(NaiveTime::MIN)),
+            ..new
+        }
     };
-    let seen_until = args.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
-    let Set { secret_env: secret_name, url, api_key_env: api_key_name, .. } = args.clone();
+    let seen_until = args
+        .from
+        .map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
+    let Set {
+        secret_env: secret_name,
+        url,
+        api_key_env: api_key_name,
+        ..
+    } = args.clone();
     let page_size = shop::MAX_PAGE;
     let next_poll_at = db.now()?;
     // The next poll finds an error again if it persists. Without polling, a webhook error is the
     // only sign that the shop may have disabled its webhooks, so it is kept.
-    let mut known = Shop { poll_error: None, poll_error_since: None, ..known };
+    let mut known = Shop {
+        poll_error: None,
+        poll_error_since: None,
+        ..known
+    };
     if url.is_some() {
-        (known.webhook_error, known.webhook_error_since, known.webhook_disabled) = (None, None, false);
+        (
+            known.webhook_error,
+            known.webhook_error_since,
+            known.webhook_disabled,
+        ) = (None, None, false);
     }
-    let shop = Shop { secret_name, url, api_key_name, settings, seen_until, page_size, next_poll_at, ..known };
+    let shop = Shop {
+        secret_name,
+        url,
+        api_key_name,
+        settings,
+        seen_until,
+        page_size,
+        next_poll_at,
+        ..known
+    };
     if shop.url.is_some() {
         ShopApis::new(config).open(&shop)?;
         if let Some(from) = args.from {
@@ -244,7 +341,8 @@ fn prepare(config: &Config, db: &mut Db, args: &Set) -> Result<(Shop, &'static d
 }
 
 fn second_channel(first: &str) -> CliError {
-    format!("this shop has the channel '{first}'; a second one would import every order twice").into()
+    format!("this shop has the channel '{first}'; a second one would import every order twice")
+        .into()
 }
 
 fn save(db: &mut Db, shop: &Shop, from: Option<NaiveDate>) -> Result<(), CliError> {
@@ -263,12 +361,18 @@ fn settings(
     args: &Set,
     known: Option<&Shop>,
 ) -> Result<(String, Option<NaiveDate>), CliError> {
-    let read = |text: &str| connector.first_day(text).map_err(|error| format!("--settings: {error}"));
+    let read = |text: &str| {
+        connector
+            .first_day(text)
+            .map_err(|error| format!("--settings: {error}"))
+    };
     let wanted = read(&args.settings)?;
     let before = known.map(|known| read(&known.settings)).transpose()?;
     let today = db.now()?.date();
     let since = args.from.or(wanted).or(before.unwrap_or(Some(today)));
-    let Some(since) = since else { return Ok((args.settings.clone(), None)) };
+    let Some(since) = since else {
+        return Ok((args.settings.clone(), None));
+    };
     let mut settings: Value = serde_json::from_str(&args.settings)?;
     settings["since"] = since.to_string().into();
     Ok((settings.to_string(), Some(since)))
@@ -297,10 +401,19 @@ fn print_import_preview(config: &Config, shop: &Shop, from: NaiveDate) -> Result
 fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
     check_secret(config, "the shop", shop.secret_variable())?;
     for (_, error, since) in shop.errors() {
-        writeln!(stdout(), "error since {}: {}", db::rfc3339(since), printable(error))?;
+        writeln!(
+            stdout(),
+            "error since {}: {}",
+            db::rfc3339(since),
+            printable(error)
+        )?;
     }
     match events::last_received_at(db, shop)? {
-        Some(last) => writeln!(stdout(), "last event, by webhook or poll: {}", db::rfc3339(last))?,
+        Some(last) => writeln!(
+            stdout(),
+            "last event, by webhook or poll: {}",
+            db::rfc3339(last)
+        )?,
         None => writeln!(stdout(), "no event received yet")?,
     }
     if shop.url.is_none() {
@@ -312,10 +425,18 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
     let webhooks = actix_web::rt::System::new().block_on(api.webhooks(&path));
     let webhooks = webhooks.map_err(|error| printable(&error.message))?;
     if webhooks.is_empty() {
-        writeln!(stdout(), "the shop responds, and has no webhook with our URL; 'shop connect' creates them")?;
+        writeln!(
+            stdout(),
+            "the shop responds, and has no webhook with our URL; 'shop connect' creates them"
+        )?;
     }
     for webhook in webhooks {
-        writeln!(stdout(), "the webhook for {} is {}", printable(&webhook.topic), printable(&webhook.status))?;
+        writeln!(
+            stdout(),
+            "the webhook for {} is {}",
+            printable(&webhook.topic),
+            printable(&webhook.status)
+        )?;
     }
     Ok(())
 }
@@ -324,11 +445,20 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
 /// alter.
 fn check_secret(config: &Config, option: &str, name: &str) -> Result<(), CliError> {
     if !name.starts_with(SECRET_PREFIX) {
-        return Err(format!("{option} must name a variable that begins with {SECRET_PREFIX}").into());
+        return Err(
+            format!("{option} must name a variable that begins with {SECRET_PREFIX}").into(),
+        );
     }
-    if config.secrets.get(name).is_none_or(|secret| secret.trim().is_empty()) {
+    if config
+        .secrets
+        .get(name)
+        .is_none_or(|secret| secret.trim().is_empty())
+    {
         let secret = uuid::Uuid::new_v4().simple();
-        return Err(format!("the variable {name} is not set. Write it into .env, such as {name}={secret}").into());
+        return Err(format!(
+            "the variable {name} is not set. Write it into .env, such as {name}={secret}"
+        )
+        .into());
     }
     Ok(())
 }

@@ -70,12 +70,24 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             }
         }
         Command::Status => {
-            for StockSync { tenant_id, channel, buffer, synced_at, error, paused_at, .. } in stock_syncs::all(&mut db)?
+            for StockSync {
+                tenant_id,
+                channel,
+                buffer,
+                synced_at,
+                error,
+                paused_at,
+                ..
+            } in stock_syncs::all(&mut db)?
             {
                 let synced = synced_at.map_or_else(|| "never".to_owned(), db::rfc3339);
-                let paused = paused_at.map(|at| format!("paused at the desk since {}", db::rfc3339(at)));
+                let paused =
+                    paused_at.map(|at| format!("paused at the desk since {}", db::rfc3339(at)));
                 let error = printable(&paused.or(error).unwrap_or_default());
-                writeln!(stdout(), "{tenant_id}\t{channel}\tbuffer {buffer}\tsynced {synced}\t{error}")?;
+                writeln!(
+                    stdout(),
+                    "{tenant_id}\t{channel}\tbuffer {buffer}\tsynced {synced}\t{error}"
+                )?;
             }
         }
     }
@@ -83,15 +95,24 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
 }
 
 /// The shop that a sync names, if it names one.
-fn find_shop(db: &mut Db, SyncName { tenant, channel }: &SyncName) -> Result<Option<Shop>, CliError> {
+fn find_shop(
+    db: &mut Db,
+    SyncName { tenant, channel }: &SyncName,
+) -> Result<Option<Shop>, CliError> {
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
     }
-    let Some(channel) = channel else { return Ok(None) };
+    let Some(channel) = channel else {
+        return Ok(None);
+    };
     let shop = shop::find(db, tenant, channel)?;
-    let shop = shop.ok_or_else(|| format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them"))?;
+    let shop = shop.ok_or_else(|| {
+        format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them")
+    })?;
     if shop.url.is_none() {
-        return Err("the sync needs the shop's API: give 'shop set' --url and --api-key-env".into());
+        return Err(
+            "the sync needs the shop's API: give 'shop set' --url and --api-key-env".into(),
+        );
     }
     Ok(Some(shop))
 }
@@ -101,7 +122,8 @@ fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<Plan, CliError> 
     let syncer = StockSyncer::new(config, &pools, Service::for_workers(config, &pools));
     let of_shop = |count: usize| hint(format!("Read {count} products from the shop"));
     let of_erp = |count: usize| hint(format!("Read {count} products from the ERP"));
-    let plan = actix_web::rt::System::new().block_on(syncer.preview(shop, buffer, &of_shop, &of_erp));
+    let plan =
+        actix_web::rt::System::new().block_on(syncer.preview(shop, buffer, &of_shop, &of_erp));
     Ok(plan.map_err(|error| printable(&error.to_string()))?)
 }
 
@@ -121,6 +143,9 @@ fn print_plan(plan: &Plan) -> Result<(), CliError> {
     }
     let changes = plan.changes.len();
     let unknown = plan.unknown.len();
-    hint(format!("Would change {changes}, skip {unknown} and keep {}. Nothing was written.", plan.unchanged));
+    hint(format!(
+        "Would change {changes}, skip {unknown} and keep {}. Nothing was written.",
+        plan.unchanged
+    ));
     Ok(())
 }

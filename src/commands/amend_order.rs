@@ -39,7 +39,8 @@ impl Command for AmendOrder {
     };
 
     fn parse(intent: &Intent) -> Result<AmendOrder, Problem> {
-        let precondition = Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?;
+        let precondition =
+            Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?;
         Ok(AmendOrder {
             order_id: OrderId::from(intent.parameter(ORDER_ID)),
             precondition,
@@ -50,10 +51,19 @@ impl Command for AmendOrder {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let row = lock_order(tx, &self.order_id)?;
         self.check_amendable(&row)?;
-        let update = Update::new(tx.db, &tx.request.tenant_id, &row, Event::Amended(self.order))?;
+        let update = Update::new(
+            tx.db,
+            &tx.request.tenant_id,
+            &row,
+            Event::Amended(self.order),
+        )?;
         check_message_limit(tx, &row)?;
         let has_message = update.notify_erp(tx.db, cause(tx))?;
-        order::replace(tx.db, &row, &new_order(tx, &row.order_id, &update.after().order))?;
+        order::replace(
+            tx.db,
+            &row,
+            &new_order(tx, &row.order_id, &update.after().order),
+        )?;
         update.save(tx.db, tx.now)?;
         Ok(order_output(self.order_id, update.status(), has_message))
     }
@@ -61,15 +71,24 @@ impl Command for AmendOrder {
 
 impl AmendOrder {
     fn check_amendable(&self, old: &OrderRow) -> Result<(), CommandError> {
-        let is_current =
-            matches!(&self.precondition, Precondition::Version(tags) if tags.contains(&old.version.to_string()));
+        let is_current = matches!(&self.precondition, Precondition::Version(tags) if tags.contains(&old.version.to_string()));
         let (code, detail) = if !is_current {
-            (Code::PreconditionFailed, "The order has changed since you read it.")
-        } else if old.channel != self.order.channel_or_empty() || old.external_order_id != self.order.external_order_id
+            (
+                Code::PreconditionFailed,
+                "The order has changed since you read it.",
+            )
+        } else if old.channel != self.order.channel_or_empty()
+            || old.external_order_id != self.order.external_order_id
         {
-            (Code::OrderIdentityFixed, "The order has a different channel or externalOrderId.")
+            (
+                Code::OrderIdentityFixed,
+                "The order has a different channel or externalOrderId.",
+            )
         } else if old.erased_at.is_some() {
-            (Code::OrderNotReplaceable, "The order's personal data was erased, so it can no longer change.")
+            (
+                Code::OrderNotReplaceable,
+                "The order's personal data was erased, so it can no longer change.",
+            )
         } else {
             return Ok(());
         };

@@ -52,21 +52,42 @@ impl Command for CancelOrder {
 
     fn parse(intent: &Intent) -> Result<CancelOrder, Problem> {
         let Cancellation { reason } = intent.parse()?;
-        Ok(CancelOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)), reason })
+        Ok(CancelOrder {
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
+            reason,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
         let tenant_id = &tx.request.tenant_id;
         let is_shop = [&order.client_id, &order.channel].contains(&&tx.request.client_id);
-        let by = if is_shop { CancelledBy::Shop } else { CancelledBy::Operator };
-        let mut update = Update::new(tx.db, tenant_id, &order, Event::State(StateEvent::Withdrawn(by)))?;
-        if order.state().is_in_erp() && outbox::count_of_order(tx.db, tenant_id, &order.order_id)? >= MAX_MESSAGES {
-            let detail = format!("The order has reached {MAX_MESSAGES} outbox messages. Cancel it in the ERP.");
-            return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
+        let by = if is_shop {
+            CancelledBy::Shop
+        } else {
+            CancelledBy::Operator
+        };
+        let mut update = Update::new(
+            tx.db,
+            tenant_id,
+            &order,
+            Event::State(StateEvent::Withdrawn(by)),
+        )?;
+        if order.state().is_in_erp()
+            && outbox::count_of_order(tx.db, tenant_id, &order.order_id)? >= MAX_MESSAGES
+        {
+            let detail = format!(
+                "The order has reached {MAX_MESSAGES} outbox messages. Cancel it in the ERP."
+            );
+            return Err(
+                Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into(),
+            );
         }
-        let notice = Notice::OrderCancelled { reason: self.reason.as_deref() };
-        let is_queued = !withdraw(tx, &order)? && outbox::enqueue_notice(tx.db, cause(tx), &order, notice)?;
+        let notice = Notice::OrderCancelled {
+            reason: self.reason.as_deref(),
+        };
+        let is_queued =
+            !withdraw(tx, &order)? && outbox::enqueue_notice(tx.db, cause(tx), &order, notice)?;
         if is_queued && order.paid_amount != "0" {
             // A payment queued ahead of the cancellation may be in a long backoff.
             outbox::make_next_due(
@@ -79,11 +100,13 @@ impl Command for CancelOrder {
         }
         if is_queued {
             let requested = Event::State(StateEvent::CancelRequested(by));
-            update = Update::of_ledger(tx.db, tenant_id, &order, update.before().clone(), requested)?;
+            update =
+                Update::of_ledger(tx.db, tenant_id, &order, update.before().clone(), requested)?;
         }
         update.save(tx.db, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
-        let has_message = is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);
+        let has_message =
+            is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);
         if !is_shop {
             audit(tx, "cancel", &order.order_id, None, self.reason.as_deref())?;
         }
@@ -98,7 +121,9 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
     let retention = tx.request.retention;
     // After a restore the ERP may already have the order, under the shop's id.
     let erp_may_have_it = order.external_order_id.is_some() && order.status != Status::Rejected;
-    if erp_may_have_it && connection::restored_within(tx.db, tenant_id, retention.response_ttl)?.is_some() {
+    if erp_may_have_it
+        && connection::restored_within(tx.db, tenant_id, retention.response_ttl)?.is_some()
+    {
         return Ok(false);
     }
     let export = outbox::withdraw_export(tx.db, tenant_id, &order.order_id)?;
@@ -106,7 +131,10 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
         return Ok(false);
     }
     let rest = outbox::withdraw_rest(tx.db, tenant_id, &order.order_id)?;
-    let mut operation_ids: Vec<String> = rest.into_iter().map(|(operation_id, _)| operation_id).collect();
+    let mut operation_ids: Vec<String> = rest
+        .into_iter()
+        .map(|(operation_id, _)| operation_id)
+        .collect();
     operation_ids.extend(export);
     operation::update(
         tx.db,

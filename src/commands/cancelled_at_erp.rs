@@ -34,14 +34,21 @@ impl Command for CancelledAtErp {
 
     fn parse(intent: &Intent) -> Result<CancelledAtErp, Problem> {
         let Empty {} = intent.parse()?;
-        Ok(CancelledAtErp { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
+        Ok(CancelledAtErp {
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
         // A cancellation that is still queued for the ERP will find nothing left to do.
-        Update::new(tx.db, &tx.request.tenant_id, &order, Event::State(StateEvent::CancelledInErp))?
-            .save(tx.db, tx.now)?;
+        Update::new(
+            tx.db,
+            &tx.request.tenant_id,
+            &order,
+            Event::State(StateEvent::CancelledInErp),
+        )?
+        .save(tx.db, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         let has_message = lifecycle::announce_cancellation(tx.db, cause(tx), &order)?;
         Ok(order_output(order.order_id, Status::Cancelled, has_message))

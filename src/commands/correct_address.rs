@@ -72,31 +72,64 @@ impl Command for CorrectAddress {
 
     fn parse(intent: &Intent) -> Result<CorrectAddress, Problem> {
         Ok(CorrectAddress {
-            precondition: Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?,
+            precondition: Precondition::read(
+                intent.if_match.as_deref(),
+                intent.if_none_match.as_deref(),
+            )?,
             order_id: OrderId::from(intent.parameter(ORDER_ID)),
             correction: Box::new(intent.parse()?),
         })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let CorrectAddress { order_id, precondition, correction } = self;
-        let Correction { kind, address, reason } = *correction;
+        let CorrectAddress {
+            order_id,
+            precondition,
+            correction,
+        } = self;
+        let Correction {
+            kind,
+            address,
+            reason,
+        } = *correction;
         let row = lock_order(tx, &order_id)?;
         let mut order = order::whole(tx.db, &tx.request.tenant_id, &row)?;
         if kind.of(&mut order).replace(address.clone()) == Some(address) {
-            let unchanged = Violation::new("/address", code::NOT_UNIQUE, "The order already has this address.");
+            let unchanged = Violation::new(
+                "/address",
+                code::NOT_UNIQUE,
+                "The order already has this address.",
+            );
             return Err(Problem::invalid(vec![unchanged]).into());
         }
         let output = if row.state().is_in_erp() {
             if !connectors::capabilities(tx.db, &tx.request.tenant_id)?.amends {
                 let detail = "This kind of ERP cannot change an order.";
-                return Err(Problem::about_order(Code::OrderNotReplaceable, detail, &order_id).into());
+                return Err(
+                    Problem::about_order(Code::OrderNotReplaceable, detail, &order_id).into(),
+                );
             }
-            AmendOrder { order_id, precondition, order: Box::new(order) }.execute(tx)?
+            AmendOrder {
+                order_id,
+                precondition,
+                order: Box::new(order),
+            }
+            .execute(tx)?
         } else {
-            PutOrder { order_id, precondition, order }.execute(tx)?
+            PutOrder {
+                order_id,
+                precondition,
+                order,
+            }
+            .execute(tx)?
         };
-        audit(tx, "correct address", &row.order_id, None, reason.as_deref())?;
+        audit(
+            tx,
+            "correct address",
+            &row.order_id,
+            None,
+            reason.as_deref(),
+        )?;
         Ok(output)
     }
 }

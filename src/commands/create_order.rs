@@ -62,7 +62,11 @@ fn output(order_id: OrderId, has_message: bool) -> CommandOutput {
 
 /// Inserts an order and queues it for the ERP. Returns whether a message was queued: `false` if the
 /// tenant has no ERP.
-pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &OrderId, order: &Order) -> Result<bool, DbError> {
+pub(super) fn write_order(
+    tx: &mut Tx<'_>,
+    order_id: &OrderId,
+    order: &Order,
+) -> Result<bool, DbError> {
     // A concurrent request may be inserting the same shop order with another key.
     tx.extend_lock_timeout()?;
     order::insert(tx.db, &new_order(tx, order_id, order))?;
@@ -71,8 +75,20 @@ pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &OrderId, order: &Order) ->
 
 /// The row of `order` as this request inserts it.
 pub(super) fn new_order<'a>(tx: &Tx<'a>, order_id: &'a OrderId, order: &'a Order) -> NewOrder<'a> {
-    let RequestContext { tenant_id, client_id, operation_id, .. } = tx.request;
-    NewOrder { tenant_id, order_id, client_id, operation_id, order, now: tx.now }
+    let RequestContext {
+        tenant_id,
+        client_id,
+        operation_id,
+        ..
+    } = tx.request;
+    NewOrder {
+        tenant_id,
+        order_id,
+        client_id,
+        operation_id,
+        order,
+        now: tx.now,
+    }
 }
 
 /// Rejects a shop order that already exists, with a link to the existing order.

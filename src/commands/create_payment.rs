@@ -40,8 +40,12 @@ impl Command for CreatePayment {
             self.reject_duplicate(tx, &order)?;
         }
         let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
-        let update =
-            Update::new(tx.db, &tx.request.tenant_id, &order, Event::Paid(payment_id.clone(), self.0.clone()))?;
+        let update = Update::new(
+            tx.db,
+            &tx.request.tenant_id,
+            &order,
+            Event::Paid(payment_id.clone(), self.0.clone()),
+        )?;
         check_message_limit(tx, &order)?;
         let row = PaymentRow {
             tenant_id: tx.request.tenant_id.clone(),
@@ -87,12 +91,20 @@ fn reject_cancelled(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandErro
 impl CreatePayment {
     /// Checked before the amount, so that a duplicate is not reported as an overpayment.
     fn reject_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
-        let Some(reference) = &self.0.reference else { return Ok(()) };
-        let existing = payment::with_reference(tx.db, &tx.request.tenant_id, &order.order_id, reference)?;
-        let Some(existing) = existing else { return Ok(()) };
+        let Some(reference) = &self.0.reference else {
+            return Ok(());
+        };
+        let existing =
+            payment::with_reference(tx.db, &tx.request.tenant_id, &order.order_id, reference)?;
+        let Some(existing) = existing else {
+            return Ok(());
+        };
         let detail = "A payment with this reference was recorded with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicatePayment, detail, &order.order_id);
-        let links: Links = problem.links.clone().with("payment", payment_path(&existing));
+        let links: Links = problem
+            .links
+            .clone()
+            .with("payment", payment_path(&existing));
         Err(Problem { links, ..problem }.into())
     }
 }

@@ -64,7 +64,10 @@ impl Command for CreateRefund {
             operation_id: tx.request.operation_id.clone(),
             external_refund_id: self.0.external_refund_id.clone(),
             document: self.0.to_json().to_string(),
-            split: update.after().refund(&refund_id).map(|entry| entry.split.to_json().to_string()),
+            split: update
+                .after()
+                .refund(&refund_id)
+                .map(|entry| entry.split.to_json().to_string()),
             created_at: tx.now,
         };
         refund::insert(tx.db, row)?;
@@ -88,12 +91,16 @@ pub fn refund_path(refund_id: &str) -> String {
     format!("/v1/refunds/{refund_id}")
 }
 
-fn reject_large_messages(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
+fn reject_large_messages(
+    tx: &mut Tx<'_>,
+    OrderRow { order_id, .. }: &OrderRow,
+) -> Result<(), CommandError> {
     if outbox::bytes_of_refunds(tx.db, &tx.request.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
         return Ok(());
     }
-    let detail =
-        format!("This order's refund messages have reached {MAX_MESSAGES_MIB} MiB. Create the credit note in the ERP.");
+    let detail = format!(
+        "This order's refund messages have reached {MAX_MESSAGES_MIB} MiB. Create the credit note in the ERP."
+    );
     Err(Problem::about_order(Code::RefundTooHigh, detail, order_id).into())
 }
 
@@ -104,18 +111,35 @@ impl CreateRefund {
         let Some(external_id) = &self.0.external_refund_id else {
             return format!("ref_{}", uuid::Uuid::now_v7().simple());
         };
-        let name = Json::Array([tenant_id.as_str(), &order.reference, external_id].map(Json::from).into());
-        format!("ref_{}", hex::encode(&Sha256::digest(name.to_string())[..16]))
+        let name = Json::Array(
+            [tenant_id.as_str(), &order.reference, external_id]
+                .map(Json::from)
+                .into(),
+        );
+        format!(
+            "ref_{}",
+            hex::encode(&Sha256::digest(name.to_string())[..16])
+        )
     }
 
     /// Checked before the amount, so that a duplicate is not reported as too high.
     fn reject_duplicate(&self, order: &OrderRow, known: &[RefundRow]) -> Result<(), CommandError> {
-        let Some(external_id) = &self.0.external_refund_id else { return Ok(()) };
-        let existing = known.iter().find(|known| known.external_refund_id.as_ref() == Some(external_id));
-        let Some(existing) = existing else { return Ok(()) };
-        let detail = "A refund with this externalRefundId was recorded with another idempotency key.";
+        let Some(external_id) = &self.0.external_refund_id else {
+            return Ok(());
+        };
+        let existing = known
+            .iter()
+            .find(|known| known.external_refund_id.as_ref() == Some(external_id));
+        let Some(existing) = existing else {
+            return Ok(());
+        };
+        let detail =
+            "A refund with this externalRefundId was recorded with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicateRefund, detail, &order.order_id);
-        let links: Links = problem.links.clone().with("refund", refund_path(&existing.refund_id));
+        let links: Links = problem
+            .links
+            .clone()
+            .with("refund", refund_path(&existing.refund_id));
         Err(Problem { links, ..problem }.into())
     }
 
@@ -123,9 +147,15 @@ impl CreateRefund {
     fn reject_unknown_lines(&self, tx: &mut Tx<'_>, ledger: &Ledger) -> Result<(), CommandError> {
         let mut violations = Violations::default();
         for (index, item) in self.0.items.iter().enumerate() {
-            if ledger.order.line(&item.line_id).is_none() && !ledger.lowered_lines.contains(&item.line_id) {
+            if ledger.order.line(&item.line_id).is_none()
+                && !ledger.lowered_lines.contains(&item.line_id)
+            {
                 let message = "The order has no line with this lineId.";
-                violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
+                violations.add(
+                    format!("/items/{index}/lineId"),
+                    code::UNKNOWN_LINE,
+                    message,
+                );
             }
         }
         if violations.is_empty() || is_from_inbox(tx)? {
@@ -138,7 +168,11 @@ impl CreateRefund {
     /// Rejects this refund if the order has too many.
     fn check_limits(&self, order: &OrderRow, known: &[RefundRow]) -> Result<(), CommandError> {
         let earlier = refund::read(known)?;
-        let lines: usize = earlier.iter().chain([&self.0]).map(|refund| refund.items.len()).sum();
+        let lines: usize = earlier
+            .iter()
+            .chain([&self.0])
+            .map(|refund| refund.items.len())
+            .sum();
         if earlier.len() >= MAX_REFUNDS || lines > MAX_REFUNDED_LINES {
             let detail = format!(
                 "An order can have {MAX_REFUNDS} refunds with {MAX_REFUNDED_LINES} lines in total. Create the credit note in the ERP."

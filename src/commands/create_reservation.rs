@@ -66,10 +66,24 @@ impl Command for CreateReservation {
     };
 
     fn parse(intent: &Intent) -> Result<CreateReservation, Problem> {
-        let Reservation { items, order_id, expires_at } = intent.parse()?;
-        let lines = items.into_iter().map(|line| Line { sku: line.sku, qty: line.qty.into() }).collect();
+        let Reservation {
+            items,
+            order_id,
+            expires_at,
+        } = intent.parse()?;
+        let lines = items
+            .into_iter()
+            .map(|line| Line {
+                sku: line.sku,
+                qty: line.qty.into(),
+            })
+            .collect();
         let order_id = order_id.map(OrderId::from);
-        Ok(CreateReservation { lines, order_id, expires_at: expires_at.map(|time| time.trunc_subsecs(3)) })
+        Ok(CreateReservation {
+            lines,
+            order_id,
+            expires_at: expires_at.map(|time| time.trunc_subsecs(3)),
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
@@ -80,13 +94,21 @@ impl Command for CreateReservation {
         if let Some(order_id) = &self.order_id {
             require_open(tx, order_id)?;
         }
-        let longest = self.lines.iter().map(|line| line.sku.len()).fold(1, usize::max);
+        let longest = self
+            .lines
+            .iter()
+            .map(|line| line.sku.len())
+            .fold(1, usize::max);
         let limit = MAX_HELD_LINES.min(MAX_HELD_BYTES / longest);
         if reservation::holds_lines(tx.db, &tx.request.tenant_id, &self.lines, limit, tx.now)? {
             let detail = format!(
                 "These SKUs already have {limit} reserved lines. Release shipped reservations, or reserve fewer SKUs at once."
             );
-            return Err(Problem { order_id: self.order_id, ..Problem::new(Code::InsufficientStock, detail) }.into());
+            return Err(Problem {
+                order_id: self.order_id,
+                ..Problem::new(Code::InsufficientStock, detail)
+            }
+            .into());
         }
         tx.extend_lock_timeout()?;
         let reservation_id = format!("rsv_{}", uuid::Uuid::now_v7().simple());
@@ -101,7 +123,11 @@ impl Command for CreateReservation {
         };
         if let Err(shortage) = reservation::reserve(tx.db, &wanted, tx.now)? {
             let rejection = insufficient(&self.lines, &shortage);
-            return Err(Problem { order_id: self.order_id, ..rejection }.into());
+            return Err(Problem {
+                order_id: self.order_id,
+                ..rejection
+            }
+            .into());
         }
         Ok(CommandOutput {
             status: 201,
@@ -124,14 +150,20 @@ pub fn reservation_path(reservation_id: &str) -> String {
 /// Checked in `execute`, because `parse` must not depend on the current time.
 fn not_in_the_future() -> Problem {
     let message = "This time has passed by the database clock. Use a later one, or omit it.";
-    Problem::invalid(vec![Violation::new("/expiresAt", code::NOT_IN_THE_FUTURE, message)])
+    Problem::invalid(vec![Violation::new(
+        "/expiresAt",
+        code::NOT_IN_THE_FUTURE,
+        message,
+    )])
 }
 
 /// Also rejects a `cancelling` order, whose reservations have already been released.
 fn require_open(tx: &mut Tx<'_>, order_id: &OrderId) -> Result<(), CommandError> {
     let order = lock_order(tx, order_id)?;
     if reservation::lines_of_order(tx.db, &tx.request.tenant_id, order_id)? >= MAX_RESERVED_LINES {
-        let detail = format!("The order's reservations have {MAX_RESERVED_LINES} lines. Reserve without an orderId.");
+        let detail = format!(
+            "The order's reservations have {MAX_RESERVED_LINES} lines. Reserve without an orderId."
+        );
         return Err(Problem::about_order(Code::OrderClosed, detail, order_id).into());
     }
     match order.status {
@@ -152,14 +184,24 @@ fn insufficient(lines: &[Line], shortage: &Shortage) -> Problem {
             Some(Some(available)) => violations.add(
                 format!("/items/{index}/qty"),
                 code::NOT_AVAILABLE,
-                format!("{available} of this SKU is available, {} was requested.", requested[line.sku.as_str()]),
+                format!(
+                    "{available} of this SKU is available, {} was requested.",
+                    requested[line.sku.as_str()]
+                ),
             ),
             Some(None) => {
-                violations.add(format!("/items/{index}/sku"), code::UNKNOWN_SKU, "There is no stock of this SKU.");
+                violations.add(
+                    format!("/items/{index}/sku"),
+                    code::UNKNOWN_SKU,
+                    "There is no stock of this SKU.",
+                );
             }
             None => {}
         }
     }
     let detail = "Nothing was reserved: the lines in 'details' are short of stock.";
-    Problem { details: violations.into_vec(), ..Problem::new(Code::InsufficientStock, detail) }
+    Problem {
+        details: violations.into_vec(),
+        ..Problem::new(Code::InsufficientStock, detail)
+    }
 }

@@ -45,7 +45,10 @@ impl Command for CreateShipment {
         self.reject_duplicate(&order, &known)?;
         let ledger = ledger::load(tx.db, tenant_id, &order)?;
         let (shipment, is_last) = self.with_items(&order, &ledger)?;
-        let event = Event::Shipped(Shipment { last: Some(is_last), ..shipment.clone() });
+        let event = Event::Shipped(Shipment {
+            last: Some(is_last),
+            ..shipment.clone()
+        });
         let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
         let shipment_id = format!("shp_{}", uuid::Uuid::now_v7().simple());
         let row = ShipmentRow {
@@ -61,9 +64,15 @@ impl Command for CreateShipment {
         };
         shipment::insert(tx.db, row)?;
         update.save(tx.db, tx.now)?;
-        let message = ShopMessage::Shipped { fulfilment: update.after().fulfilment, shipment };
+        let message = ShopMessage::Shipped {
+            fulfilment: update.after().fulfilment,
+            shipment,
+        };
         let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
-        Ok(CommandOutput { has_message, ..output(201, shipment_id, order.order_id) })
+        Ok(CommandOutput {
+            has_message,
+            ..output(201, shipment_id, order.order_id)
+        })
     }
 }
 
@@ -88,29 +97,59 @@ pub(super) fn output(status: u16, shipment_id: String, order_id: OrderId) -> Com
 
 impl CreateShipment {
     /// Checked before the quantities, so that a duplicate is not reported as too much.
-    fn reject_duplicate(&self, order: &OrderRow, known: &[ShipmentRow]) -> Result<(), CommandError> {
-        let existing = known.iter().find(|known| known.external_shipment_id == self.0.external_shipment_id);
-        let Some(existing) = existing else { return Ok(()) };
-        let detail = "A shipment with this externalShipmentId was recorded with another idempotency key.";
+    fn reject_duplicate(
+        &self,
+        order: &OrderRow,
+        known: &[ShipmentRow],
+    ) -> Result<(), CommandError> {
+        let existing = known
+            .iter()
+            .find(|known| known.external_shipment_id == self.0.external_shipment_id);
+        let Some(existing) = existing else {
+            return Ok(());
+        };
+        let detail =
+            "A shipment with this externalShipmentId was recorded with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicateShipment, detail, &order.order_id);
-        let links: Links = problem.links.clone().with("shipment", shipment_path(&existing.shipment_id));
+        let links: Links = problem
+            .links
+            .clone()
+            .with("shipment", shipment_path(&existing.shipment_id));
         Err(Problem { links, ..problem }.into())
     }
 
     /// The shipment with its items filled in, and whether nothing is left to ship after it.
-    fn with_items(self, order: &OrderRow, ledger: &Ledger) -> Result<(Shipment, bool), CommandError> {
-        let too_much = |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
+    fn with_items(
+        self,
+        order: &OrderRow,
+        ledger: &Ledger,
+    ) -> Result<(Shipment, bool), CommandError> {
+        let too_much =
+            |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
         let had_shipped = order.fulfilment == Fulfilment::Shipped;
         if had_shipped && self.0.last.is_none() {
-            return Err(too_much("The order has already shipped in full. Record a replacement with 'last'.").into());
+            return Err(too_much(
+                "The order has already shipped in full. Record a replacement with 'last'.",
+            )
+            .into());
         }
         let (items, is_last) = shipment::taken(ledger, &self.0).map_err(|details| {
             let detail = "The lines in 'details' exceed their open quantity.";
-            Problem { details, ..too_much(detail) }
+            Problem {
+                details,
+                ..too_much(detail)
+            }
         })?;
-        let all_items = items.len() + ledger.shipments.iter().map(|shipment| shipment.items.len()).sum::<usize>();
+        let all_items = items.len()
+            + ledger
+                .shipments
+                .iter()
+                .map(|shipment| shipment.items.len())
+                .sum::<usize>();
         // The shipment that finishes the order is always accepted.
-        if (had_shipped || !is_last) && (ledger.shipments.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
+        if (had_shipped || !is_last)
+            && (ledger.shipments.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS)
+        {
             let detail = format!(
                 "An order can have {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Record the rest as one shipment without 'items'."
             );

@@ -35,7 +35,9 @@ impl Command for FulfilOrder {
 
     fn parse(intent: &Intent) -> Result<FulfilOrder, Problem> {
         let Empty {} = intent.parse()?;
-        Ok(FulfilOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
+        Ok(FulfilOrder {
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
@@ -43,7 +45,8 @@ impl Command for FulfilOrder {
         let update = Update::new(tx.db, &tx.request.tenant_id, &order, Event::Fulfilled)?;
         check_message_limit(tx, &order)?;
         update.save(tx.db, tx.now)?;
-        let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &ShopMessage::Fulfilled)?;
+        let has_message =
+            lifecycle::notify_shop(tx.db, cause(tx), &order, &ShopMessage::Fulfilled)?;
         Ok(order_output(order.order_id, order.status, has_message))
     }
 }

@@ -41,12 +41,20 @@ impl Command for HoldOrder {
 
     fn parse(intent: &Intent) -> Result<HoldOrder, Problem> {
         let Hold { on_hold } = intent.parse()?;
-        Ok(HoldOrder { order_id: intent.parameter(ORDER_ID).into(), on_hold })
+        Ok(HoldOrder {
+            order_id: intent.parameter(ORDER_ID).into(),
+            on_hold,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
-        let update = Update::new(tx.db, &tx.request.tenant_id, &order, Event::Held(self.on_hold))?;
+        let update = Update::new(
+            tx.db,
+            &tx.request.tenant_id,
+            &order,
+            Event::Held(self.on_hold),
+        )?;
         check_message_limit(tx, &order)?;
         update.save(tx.db, tx.now)?;
         let has_message = update.notify_erp(tx.db, cause(tx))?;

@@ -66,5 +66,7 @@ pub fn delete_expired_key(db: &mut Db, request: &RequestContext) -> Result<(), D
             now,
         )
     });
-    deleted.map(|_| ()).map_err(|error| claim::lock_timeout_as_held(request, error))
+    deleted
+        .map(|_| ())
+        .map_err(|error| claim::lock_timeout_as_held(request, error))
 }

@@ -54,7 +54,11 @@ impl TenantLimits {
     /// pool. `queue_timeout` bounds each wait for a permit.
     #[must_use]
     pub fn new(database_slots: usize, queue_timeout: Duration) -> TenantLimits {
-        TenantLimits { tenants: Mutex::default(), database_slots, queue_timeout }
+        TenantLimits {
+            tenants: Mutex::default(),
+            database_slots,
+            queue_timeout,
+        }
     }
 
     /// The caps of one tenant.
@@ -98,8 +102,12 @@ impl Limits {
     pub async fn request_memory(&self, bytes: usize) -> Result<Permit, Problem> {
         // The parsed tree, its normalised copy and the rows to insert dwarf the JSON text.
         const EXPANSION: usize = 16;
-        let permit = Arc::clone(&self.memory).acquire_many_owned(weight(bytes.saturating_mul(EXPANSION)));
-        let permit = tokio::time::timeout(self.queue_timeout, permit).await.ok().and_then(Result::ok);
+        let permit =
+            Arc::clone(&self.memory).acquire_many_owned(weight(bytes.saturating_mul(EXPANSION)));
+        let permit = tokio::time::timeout(self.queue_timeout, permit)
+            .await
+            .ok()
+            .and_then(Result::ok);
         permit.ok_or_else(|| too_many("This tenant has too many large requests in flight."))
     }
 
@@ -109,7 +117,9 @@ impl Limits {
     /// 429 `RateLimited` if the tenant's memory is used up.
     pub fn response_memory(&self, bytes: usize) -> Result<Permit, Problem> {
         let permit = Arc::clone(&self.memory).try_acquire_many_owned(weight(bytes));
-        permit.map_err(|_| too_many("This tenant has too many large requests or unread responses in flight."))
+        permit.map_err(|_| {
+            too_many("This tenant has too many large requests or unread responses in flight.")
+        })
     }
 
     /// Waits for a database slot. The pool serves in FIFO order, so another tenant waits behind at
@@ -118,7 +128,10 @@ impl Limits {
     /// # Errors
     /// [`DbError::Busy`] (503) after the queue timeout.
     pub async fn database_slot(&self) -> Result<Permit, DbError> {
-        let permit = tokio::time::timeout(self.queue_timeout, Arc::clone(&self.database).acquire_owned());
+        let permit = tokio::time::timeout(
+            self.queue_timeout,
+            Arc::clone(&self.database).acquire_owned(),
+        );
         permit.await.ok().and_then(Result::ok).ok_or(DbError::Busy)
     }
 }
@@ -129,7 +142,10 @@ fn weight(bytes: usize) -> u32 {
 }
 
 fn too_many(detail: &str) -> Problem {
-    Problem { after_seconds: Some(1), ..Problem::new(Code::RateLimited, detail) }
+    Problem {
+        after_seconds: Some(1),
+        ..Problem::new(Code::RateLimited, detail)
+    }
 }
 
 #[cfg(test)]
@@ -143,9 +159,14 @@ mod tests {
     #[test]
     fn a_tenant_at_its_request_cap_does_not_affect_another() {
         let limits = limits();
-        let mut held: Vec<_> = (0..MAX_REQUESTS).map(|_| limits.of(&"greedy".into()).request().unwrap()).collect();
+        let mut held: Vec<_> = (0..MAX_REQUESTS)
+            .map(|_| limits.of(&"greedy".into()).request().unwrap())
+            .collect();
         let problem = limits.of(&"greedy".into()).request().unwrap_err();
-        assert_eq!((problem.code, problem.after_seconds), (Code::RateLimited, Some(1)));
+        assert_eq!(
+            (problem.code, problem.after_seconds),
+            (Code::RateLimited, Some(1))
+        );
         assert!(limits.of(&"other".into()).request().is_ok());
         held.pop();
         assert!(limits.of(&"greedy".into()).request().is_ok());
@@ -155,8 +176,14 @@ mod tests {
     async fn requests_and_responses_share_the_memory_cap() {
         let tenant = limits().of(&"acme".into());
         let oversized = tenant.request_memory(usize::MAX).await.unwrap();
-        assert_eq!(tenant.request_memory(1).await.unwrap_err().code, Code::RateLimited);
-        assert_eq!(tenant.response_memory(1).unwrap_err().code, Code::RateLimited);
+        assert_eq!(
+            tenant.request_memory(1).await.unwrap_err().code,
+            Code::RateLimited
+        );
+        assert_eq!(
+            tenant.response_memory(1).unwrap_err().code,
+            Code::RateLimited
+        );
         drop(oversized);
         assert!(tenant.response_memory(MAX_MEMORY).is_ok());
     }
@@ -165,7 +192,10 @@ mod tests {
     async fn the_wait_for_a_database_slot_is_bounded() {
         let limits = limits();
         let tenant = limits.of(&"greedy".into());
-        let _held = (tenant.database_slot().await.unwrap(), tenant.database_slot().await.unwrap());
+        let _held = (
+            tenant.database_slot().await.unwrap(),
+            tenant.database_slot().await.unwrap(),
+        );
         assert!(matches!(tenant.database_slot().await, Err(DbError::Busy)));
         assert!(limits.of(&"other".into()).database_slot().await.is_ok());
     }

@@ -142,7 +142,10 @@ fn audit(
 
 /// Caps the outbox messages of an order, for commands that can add them without bound.
 /// Cancellations and leases read all of an order's messages.
-fn check_message_limit(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
+fn check_message_limit(
+    tx: &mut Tx<'_>,
+    OrderRow { order_id, .. }: &OrderRow,
+) -> Result<(), CommandError> {
     const MAX_MESSAGES: i64 = 1_000;
     if outbox::count_of_order(tx.db, &tx.request.tenant_id, order_id)? >= MAX_MESSAGES {
         let detail = format!(

@@ -44,21 +44,39 @@ impl Command for PauseConnection {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let Pause { connection: id, paused, reason } = self.0;
+        let Pause {
+            connection: id,
+            paused,
+            reason,
+        } = self.0;
         let tenant_id = &tx.request.tenant_id;
         let paused_at = paused.then_some(tx.now);
         tx.extend_lock_timeout()?;
         let exists = match ConnectionId::from_text(&id) {
-            Some(ConnectionId::Outgoing(to)) => connection::set_paused(tx.db, tenant_id, to, paused_at, tx.now)?,
-            Some(ConnectionId::Import(channel)) => shop::set_paused(tx.db, tenant_id, &channel, paused_at)?,
-            Some(ConnectionId::Stock(channel)) => stock_syncs::set_paused(tx.db, tenant_id, &channel, paused_at)?,
+            Some(ConnectionId::Outgoing(to)) => {
+                connection::set_paused(tx.db, tenant_id, to, paused_at, tx.now)?
+            }
+            Some(ConnectionId::Import(channel)) => {
+                shop::set_paused(tx.db, tenant_id, &channel, paused_at)?
+            }
+            Some(ConnectionId::Stock(channel)) => {
+                stock_syncs::set_paused(tx.db, tenant_id, &channel, paused_at)?
+            }
             None => false,
         };
         if !exists {
-            let unknown = Violation::new("/connection", code::NOT_ONE_OF, "There is no such connection.");
+            let unknown = Violation::new(
+                "/connection",
+                code::NOT_ONE_OF,
+                "There is no such connection.",
+            );
             return Err(Problem::invalid(vec![unknown]).into());
         }
-        let (decision, state) = if paused { ("pause", "paused") } else { ("resume", "resumed") };
+        let (decision, state) = if paused {
+            ("pause", "paused")
+        } else {
+            ("resume", "resumed")
+        };
         audit(tx, decision, &id, None, reason.as_deref())?;
         Ok(CommandOutput {
             status: 200,

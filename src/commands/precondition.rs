@@ -21,7 +21,10 @@ impl Precondition {
     /// # Errors
     /// 428 `PreconditionRequired` if there is none, 400 `MalformedRequest` if it is invalid.
     /// Neither response is stored.
-    pub fn read(if_match: Option<&str>, if_none_match: Option<&str>) -> Result<Precondition, Problem> {
+    pub fn read(
+        if_match: Option<&str>,
+        if_none_match: Option<&str>,
+    ) -> Result<Precondition, Problem> {
         let malformed = |detail| Problem::new(Code::MalformedRequest, detail);
         match (if_match, if_none_match) {
             (None, None) => Err(Problem::new(

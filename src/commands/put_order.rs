@@ -41,15 +41,22 @@ impl Command for PutOrder {
     };
 
     fn parse(intent: &Intent) -> Result<PutOrder, Problem> {
-        let precondition = Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?;
+        let precondition =
+            Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?;
         let order_id = OrderId::from(intent.parameter(ORDER_ID));
         let is_bad = precondition == Precondition::Absent && !may_be_chosen(&order_id);
         let bad_id = is_bad.then(|| Violation::new("", "BadOrderId", BAD_ORDER_ID));
         match (bad_id, intent.parse()) {
-            (None, Ok(order)) => Ok(PutOrder { order_id, precondition, order }),
+            (None, Ok(order)) => Ok(PutOrder {
+                order_id,
+                precondition,
+                order,
+            }),
             (bad_id, order) => {
                 let body_violations = order.err().into_iter().flat_map(|problem| problem.details);
-                Err(Problem::invalid(bad_id.into_iter().chain(body_violations).collect()))
+                Err(Problem::invalid(
+                    bad_id.into_iter().chain(body_violations).collect(),
+                ))
             }
         }
     }
@@ -91,7 +98,12 @@ impl PutOrder {
             return Err(self.failed(self.mismatch_reason()));
         }
         self.check_replaceable(&old)?;
-        let update = Update::new(tx.db, &tx.request.tenant_id, &old, Event::Replaced(Box::new(self.order.clone())))?;
+        let update = Update::new(
+            tx.db,
+            &tx.request.tenant_id,
+            &old,
+            Event::Replaced(Box::new(self.order.clone())),
+        )?;
         check_message_limit(tx, &old)?;
         let has_message = if old.status == Status::Rejected {
             rejected::reexport(tx, &old, &self.order)?
@@ -109,14 +121,26 @@ impl PutOrder {
         // After a restore the ERP may already have the old version. The relay's lookup would find
         // it and mistake it for the new one.
         let erp_may_have_it = old.external_order_id.is_some()
-            && connection::restored_within(tx.db, tenant_id, tx.request.retention.response_ttl)?.is_some();
-        let withdrawn = if erp_may_have_it { None } else { outbox::withdraw_export(tx.db, tenant_id, &old.order_id)? };
+            && connection::restored_within(tx.db, tenant_id, tx.request.retention.response_ttl)?
+                .is_some();
+        let withdrawn = if erp_may_have_it {
+            None
+        } else {
+            outbox::withdraw_export(tx.db, tenant_id, &old.order_id)?
+        };
         if withdrawn.is_none() && outbox::has_open_export(tx.db, tenant_id, &old.order_id)? {
-            return Err(Problem::about_order(Code::OrderNotReplaceable, outbox::MAY_BE_EXPORTED, &old.order_id).into());
+            return Err(Problem::about_order(
+                Code::OrderNotReplaceable,
+                outbox::MAY_BE_EXPORTED,
+                &old.order_id,
+            )
+            .into());
         }
         order::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
         // An order created while the tenant had no ERP is not sent to one that was connected later.
-        let Some(operation_id) = withdrawn else { return Ok(false) };
+        let Some(operation_id) = withdrawn else {
+            return Ok(false);
+        };
         operation::update(
             tx.db,
             tenant_id,
@@ -126,7 +150,13 @@ impl PutOrder {
             tx.request.retention,
             tx.now,
         )?;
-        Ok(outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, &old.order_id, &self.order)?)
+        Ok(outbox::enqueue_order(
+            tx.db,
+            cause(tx),
+            MessageType::OrderCreated,
+            &old.order_id,
+            &self.order,
+        )?)
     }
 
     /// Whether `If-Match` matches the stored order.
@@ -145,7 +175,9 @@ impl PutOrder {
                 "If-Match has a weak ETag, which never matches. A proxy that compresses responses probably added the \
                  'W/' prefix: remove it."
             }
-            _ => "The order has changed since you read it: If-Match does not have its current ETag.",
+            _ => {
+                "The order has changed since you read it: If-Match does not have its current ETag."
+            }
         }
     }
 
@@ -159,8 +191,13 @@ impl PutOrder {
     /// Checks the immutable fields, and that the order is not erased.
     fn check_replaceable(&self, old: &OrderRow) -> Result<(), Problem> {
         let reject = |code, detail: &str| Err(Problem::about_order(code, detail, &old.order_id));
-        if old.channel != self.order.channel_or_empty() || old.external_order_id != self.order.external_order_id {
-            return reject(Code::OrderIdentityFixed, "The order has a different channel or externalOrderId.");
+        if old.channel != self.order.channel_or_empty()
+            || old.external_order_id != self.order.external_order_id
+        {
+            return reject(
+                Code::OrderIdentityFixed,
+                "The order has a different channel or externalOrderId.",
+            );
         }
         if old.erased_at.is_some() {
             return reject(

@@ -33,12 +33,16 @@ impl Command for PutShipment {
     };
 
     fn parse(intent: &Intent) -> Result<PutShipment, Problem> {
-        Ok(PutShipment { shipment_id: intent.parameter(SHIPMENT_ID).to_owned(), tracking: intent.parse()? })
+        Ok(PutShipment {
+            shipment_id: intent.parameter(SHIPMENT_ID).to_owned(),
+            tracking: intent.parse()?,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
-        let not_found = || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
+        let not_found =
+            || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
         let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let order = lock_order(tx, &found.order_id)?;
         check_message_limit(tx, &order)?;
@@ -53,10 +57,18 @@ impl Command for PutShipment {
         order::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
         // The old number may still be valid for another shipment of the order.
         let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
-        let replaced =
-            before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
-        let message = ShopMessage::TrackingChanged { shipment: after, replaced_tracking_number: replaced };
+        let replaced = before.tracking_number.filter(|number| {
+            all.iter()
+                .all(|one| one.tracking_number.as_ref() != Some(number))
+        });
+        let message = ShopMessage::TrackingChanged {
+            shipment: after,
+            replaced_tracking_number: replaced,
+        };
         let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
-        Ok(CommandOutput { has_message, ..output(200, self.shipment_id, order.order_id) })
+        Ok(CommandOutput {
+            has_message,
+            ..output(200, self.shipment_id, order.order_id)
+        })
     }
 }

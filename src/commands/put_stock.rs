@@ -46,12 +46,16 @@ impl Command for PutStock {
     fn parse(intent: &Intent) -> Result<PutStock, Problem> {
         let sku = intent.parameter("sku");
         let length = sku.chars().count();
-        let too_long = || format!("The SKU in the path has {length} characters; at most {MAX_SKU} are allowed.");
+        let too_long = || {
+            format!("The SKU in the path has {length} characters; at most {MAX_SKU} are allowed.")
+        };
         let too_long = (length > MAX_SKU).then(|| Violation::new("", code::TOO_LONG, too_long()));
         match (intent.parse(), too_long) {
-            (Ok(StockOnHand { on_hand, as_of }), None) => {
-                Ok(PutStock { sku: sku.to_owned(), on_hand: on_hand.into(), as_of })
-            }
+            (Ok(StockOnHand { on_hand, as_of }), None) => Ok(PutStock {
+                sku: sku.to_owned(),
+                on_hand: on_hand.into(),
+                as_of,
+            }),
             (body, too_long) => {
                 let body_violations = body.err().into_iter().flat_map(|problem| problem.details);
                 Err(Problem::invalid(body_violations.chain(too_long).collect()))
@@ -63,13 +67,26 @@ impl Command for PutStock {
         tx.extend_lock_timeout()?;
         let path = stock_path(&self.sku);
         let read_at = self.as_of.map(|as_of| as_of.min(tx.now));
-        let status = match stock::put(tx.db, &tx.request.tenant_id, &self.sku, self.on_hand, read_at, tx.now)? {
+        let status = match stock::put(
+            tx.db,
+            &tx.request.tenant_id,
+            &self.sku,
+            self.on_hand,
+            read_at,
+            tx.now,
+        )? {
             Put::Created => 201,
             Put::Changed => 200,
             Put::BelowReserved(reserved) => {
-                let detail = format!("{reserved} of this SKU is reserved, so at least that much must be on hand.");
+                let detail = format!(
+                    "{reserved} of this SKU is reserved, so at least that much must be on hand."
+                );
                 let links = Links::default().with("stock", path);
-                return Err(Problem { links, ..Problem::new(Code::StockBelowReserved, detail) }.into());
+                return Err(Problem {
+                    links,
+                    ..Problem::new(Code::StockBelowReserved, detail)
+                }
+                .into());
             }
         };
         Ok(CommandOutput {
@@ -87,11 +104,18 @@ impl Command for PutStock {
 /// The path of a SKU's stock, with the SKU percent-encoded as one segment.
 #[must_use]
 pub fn stock_path(sku: &str) -> String {
-    format!("/v1/stock/{}", utf8_percent_encode(sku, &OTHER_THAN_UNRESERVED))
+    format!(
+        "/v1/stock/{}",
+        utf8_percent_encode(sku, &OTHER_THAN_UNRESERVED)
+    )
 }
 
 /// All but the unreserved characters of RFC 3986, section 2.3.
-const OTHER_THAN_UNRESERVED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const OTHER_THAN_UNRESERVED: AsciiSet = NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 #[cfg(test)]
 mod tests {

@@ -67,23 +67,46 @@ impl Command for RecordMoney {
     };
 
     fn parse(intent: &Intent) -> Result<RecordMoney, Problem> {
-        Ok(RecordMoney { order_id: OrderId::from(intent.parameter(ORDER_ID)), transfer: intent.parse()? })
+        Ok(RecordMoney {
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
+            transfer: intent.parse()?,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let row = lock_order(tx, &self.order_id)?;
         self.check(&ledger::load(tx.db, &tx.request.tenant_id, &row)?)?;
-        let Transfer { direction, amount, method, reference, reason, .. } = self.transfer;
+        let Transfer {
+            direction,
+            amount,
+            method,
+            reference,
+            reason,
+            ..
+        } = self.transfer;
         let order_id = self.order_id.to_string();
         let currency = row.currency;
-        let formatted = Currency::from_code(&currency).map(|currency| currency.format_amount(amount));
+        let formatted =
+            Currency::from_code(&currency).map(|currency| currency.format_amount(amount));
         let (decision, output) = match direction {
             Direction::Received => {
-                let payment = Payment { order_id, amount, currency, method, reference, paid_at: None };
-                ("record payment", CreatePayment(validated(&payment)?).execute(tx)?)
+                let payment = Payment {
+                    order_id,
+                    amount,
+                    currency,
+                    method,
+                    reference,
+                    paid_at: None,
+                };
+                (
+                    "record payment",
+                    CreatePayment(validated(&payment)?).execute(tx)?,
+                )
             }
             Direction::Returned => {
-                let reference = reference.map(|reference| format!(", {reference}")).unwrap_or_default();
+                let reference = reference
+                    .map(|reference| format!(", {reference}"))
+                    .unwrap_or_default();
                 let refund = Refund {
                     order_id,
                     amount,
@@ -93,10 +116,19 @@ impl Command for RecordMoney {
                     items: Vec::new(),
                     refunded_at: None,
                 };
-                ("record refund", CreateRefund(validated(&refund)?).execute(tx)?)
+                (
+                    "record refund",
+                    CreateRefund(validated(&refund)?).execute(tx)?,
+                )
             }
         };
-        audit(tx, decision, &self.order_id, formatted.as_deref(), reason.as_deref())?;
+        audit(
+            tx,
+            decision,
+            &self.order_id,
+            formatted.as_deref(),
+            reason.as_deref(),
+        )?;
         Ok(output)
     }
 }
@@ -111,12 +143,14 @@ impl RecordMoney {
         }
         match self.transfer.direction {
             // The shop reports the first payment, and would be ignored after this one.
-            Direction::Received if ledger.paid.is_zero() => {
-                reject(Code::OrderClosed, "Record the first payment of an order in its shop.")
-            }
-            Direction::Returned if self.transfer.amount > net_paid => {
-                reject(Code::RefundTooHigh, "That is more than the customer has paid and not got back.")
-            }
+            Direction::Received if ledger.paid.is_zero() => reject(
+                Code::OrderClosed,
+                "Record the first payment of an order in its shop.",
+            ),
+            Direction::Returned if self.transfer.amount > net_paid => reject(
+                Code::RefundTooHigh,
+                "That is more than the customer has paid and not got back.",
+            ),
             Direction::Received | Direction::Returned => Ok(()),
         }
     }

@@ -28,14 +28,21 @@ impl Command for ReleaseReservation {
 
     fn parse(intent: &Intent) -> Result<ReleaseReservation, Problem> {
         intent.parse::<Empty>()?;
-        Ok(ReleaseReservation { reservation_id: intent.parameter("reservationId").to_owned() })
+        Ok(ReleaseReservation {
+            reservation_id: intent.parameter("reservationId").to_owned(),
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         tx.extend_lock_timeout()?;
-        let found = reservation::release(tx.db, &tx.request.tenant_id, &self.reservation_id, tx.now)?;
+        let found =
+            reservation::release(tx.db, &tx.request.tenant_id, &self.reservation_id, tx.now)?;
         let Some(found) = found else {
-            return Err(Problem::new(Code::ReservationNotFound, "There is no reservation with this id.").into());
+            return Err(Problem::new(
+                Code::ReservationNotFound,
+                "There is no reservation with this id.",
+            )
+            .into());
         };
         let path = reservation_path(&self.reservation_id);
         match found.state {
@@ -48,15 +55,21 @@ impl Command for ReleaseReservation {
                 order_id: found.order_id,
                 has_message: false,
             }),
-            ReservationState::Released(_) | ReservationState::Expired(_) => Err(already_released(found, path).into()),
+            ReservationState::Released(_) | ReservationState::Expired(_) => {
+                Err(already_released(found, path).into())
+            }
         }
     }
 }
 
 fn already_released(found: Found, path: String) -> Problem {
     let detail = match found.state {
-        ReservationState::Expired(time) => format!("The reservation expired at {}.", db::rfc3339(time)),
-        ReservationState::Released(time) => format!("The reservation was released at {}.", db::rfc3339(time)),
+        ReservationState::Expired(time) => {
+            format!("The reservation expired at {}.", db::rfc3339(time))
+        }
+        ReservationState::Released(time) => {
+            format!("The reservation was released at {}.", db::rfc3339(time))
+        }
         ReservationState::Reserved => "The reservation holds nothing.".to_owned(),
     };
     Problem {

@@ -37,15 +37,24 @@ impl Command for ReopenOrder {
 
     fn parse(intent: &Intent) -> Result<ReopenOrder, Problem> {
         let Empty {} = intent.parse()?;
-        Ok(ReopenOrder { order_id: OrderId::from(intent.parameter(ORDER_ID)) })
+        Ok(ReopenOrder {
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
         let row = lock_order(tx, &self.order_id)?;
-        let reject = |detail: &str| Err(Problem::about_order(Code::OrderClosed, detail, &row.order_id).into());
+        let reject = |detail: &str| {
+            Err(Problem::about_order(Code::OrderClosed, detail, &row.order_id).into())
+        };
         let is_exported = tx.has_erp && !lifecycle::was_never_exported(tx.db, tenant_id, &row)?;
-        let update = Update::new(tx.db, tenant_id, &row, Event::State(StateEvent::Reopened { is_exported }))?;
+        let update = Update::new(
+            tx.db,
+            tenant_id,
+            &row,
+            Event::State(StateEvent::Reopened { is_exported }),
+        )?;
         if row.erased_at.is_some() {
             return reject("Its personal data was erased.");
         }
@@ -53,10 +62,16 @@ impl Command for ReopenOrder {
             return reject("This kind of ERP cannot reopen an order.");
         }
         check_message_limit(tx, &row)?;
-        let has_message =
-            if is_exported { update.notify_erp(tx.db, cause(tx))? } else { export(tx, &row, update.after())? };
+        let has_message = if is_exported {
+            update.notify_erp(tx.db, cause(tx))?
+        } else {
+            export(tx, &row, update.after())?
+        };
         update.save(tx.db, tx.now)?;
-        let change = Change { reopened_version: Some(row.version), ..Change::default() };
+        let change = Change {
+            reopened_version: Some(row.version),
+            ..Change::default()
+        };
         order::change(tx.db, tenant_id, &row, &change, tx.now)?;
         lifecycle::withdraw_announcement(tx, &row)?;
         Ok(order_output(self.order_id, update.status(), has_message))
@@ -66,7 +81,13 @@ impl Command for ReopenOrder {
 /// Queues the order and its money for an ERP that has never had them.
 fn export(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<bool, CommandError> {
     order::replace(tx.db, row, &new_order(tx, &row.order_id, &ledger.order))?;
-    let is_queued = outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, &row.order_id, &ledger.order)?;
+    let is_queued = outbox::enqueue_order(
+        tx.db,
+        cause(tx),
+        MessageType::OrderCreated,
+        &row.order_id,
+        &ledger.order,
+    )?;
     if is_queued {
         lifecycle::requeue_money(tx, row, ledger)?;
     }

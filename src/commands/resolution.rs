@@ -43,7 +43,12 @@ pub struct Target {
 /// # Errors
 /// `OperationNotFound` or `OperationNotUnresolved`, or a [`DbError`].
 pub fn lock_target(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, CommandError> {
-    let not_found = || Problem::new(Code::OperationNotFound, "There is no operation with this id.");
+    let not_found = || {
+        Problem::new(
+            Code::OperationNotFound,
+            "There is no operation with this id.",
+        )
+    };
     let (.., order_id) = read(tx, operation_id)?.ok_or_else(not_found)?;
     let order = match &order_id {
         Some(order_id) => {
@@ -54,21 +59,39 @@ pub fn lock_target(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Comman
     };
     // Read again, now under the lock.
     let (status, since, _) = read(tx, operation_id)?.ok_or_else(not_found)?;
-    let is_rejected =
-        order.as_ref().is_some_and(|order| order.has_open_rejection() && order.operation_id == operation_id);
+    let is_rejected = order
+        .as_ref()
+        .is_some_and(|order| order.has_open_rejection() && order.operation_id == operation_id);
     let Some(order) = order.filter(|_| is_rejected || status == Status::Unresolved) else {
         let links = Links::default().with("target", operation_path(operation_id));
         let detail = format!("The operation is {status}.");
-        return Err(Problem { links, ..Problem::new(Code::OperationNotUnresolved, detail) }.into());
+        return Err(Problem {
+            links,
+            ..Problem::new(Code::OperationNotUnresolved, detail)
+        }
+        .into());
     };
     let message = undelivered(tx.db, &tx.request.tenant_id, operation_id)?;
-    let no_message = || DbError::Bug(format!("operation {operation_id} has no undelivered message"));
+    let no_message = || {
+        DbError::Bug(format!(
+            "operation {operation_id} has no undelivered message"
+        ))
+    };
     let message = message.ok_or_else(no_message)?;
-    Ok(Target { operation_id: operation_id.to_owned(), order, message, since, is_rejected })
+    Ok(Target {
+        operation_id: operation_id.to_owned(),
+        order,
+        message,
+        since,
+        is_rejected,
+    })
 }
 
 /// An operation's status, the time of its last change, and its order id.
-fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Timestamp, Option<OrderId>)>, DbError> {
+fn read(
+    tx: &mut Tx<'_>,
+    operation_id: &str,
+) -> Result<Option<(Status, db::Timestamp, Option<OrderId>)>, DbError> {
     let found = on_db!(&mut *tx.db, conn => operations::table
         .find((&tx.request.tenant_id, operation_id))
         .select((operations::status, operations::updated_at, operations::order_id))
@@ -164,12 +187,23 @@ impl Target {
 
     /// Applies the decision to a rejected order. Returns the status, and whether a new export was
     /// enqueued.
-    fn decide_order(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<(Status, bool), DbError> {
+    fn decide_order(
+        &self,
+        tx: &mut Tx<'_>,
+        decision: Decision<'_>,
+    ) -> Result<(Status, bool), DbError> {
         match decision {
             Decision::Retry => {
                 let has_message = rejected::retry(tx, &self.order)?;
                 lifecycle::fetch_before_export(tx, &self.order)?;
-                return Ok((if has_message { Status::Processing } else { Status::Succeeded }, has_message));
+                return Ok((
+                    if has_message {
+                        Status::Processing
+                    } else {
+                        Status::Succeeded
+                    },
+                    has_message,
+                ));
             }
             Decision::Delivered(name) => rejected::confirm(tx, &self.order, name)?,
             Decision::Abandoned => rejected::give_up(tx, &self.order)?,
@@ -190,7 +224,11 @@ pub struct Undelivered {
 }
 
 /// The operation's undelivered message. It cannot change while its order is locked.
-fn undelivered(db: &mut Db, tenant_id: &TenantId, operation_id: &str) -> Result<Option<Undelivered>, DbError> {
+fn undelivered(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_id: &str,
+) -> Result<Option<Undelivered>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq(operation_id))

@@ -55,8 +55,14 @@ crate::body! {
 
 fn require_reason_to_close(body: &Json, violations: &mut Violations) {
     let action = body.text("outcome").and_then(DeliveryAction::from_text);
-    if matches!(action, Some(DeliveryAction::Done | DeliveryAction::Accept)) && body.get("reason").is_none() {
-        violations.add("/reason", code::REQUIRED, "A reason is required to close an issue.");
+    if matches!(action, Some(DeliveryAction::Done | DeliveryAction::Accept))
+        && body.get("reason").is_none()
+    {
+        violations.add(
+            "/reason",
+            code::REQUIRED,
+            "A reason is required to close an issue.",
+        );
     }
 }
 
@@ -71,7 +77,10 @@ impl Command for ResolveIssue {
     };
 
     fn parse(intent: &Intent) -> Result<ResolveIssue, Problem> {
-        Ok(ResolveIssue { issue_id: intent.parameter(DELIVERY_ID).to_owned(), resolution: intent.parse()? })
+        Ok(ResolveIssue {
+            issue_id: intent.parameter(DELIVERY_ID).to_owned(),
+            resolution: intent.parse()?,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
@@ -83,8 +92,16 @@ impl Command for ResolveIssue {
             DeliveryAction::Accept => (Resolution::Accept, "done", "accept"),
         };
         let order_id = issues::order_of(tx.db, &request.tenant_id, &self.issue_id)?;
-        let order = order_id.map(|order_id| lock_order(tx, &order_id)).transpose()?;
-        if !issues::resolve(tx.db, &request.tenant_id, &self.issue_id, resolution, request.retention.key_retention)? {
+        let order = order_id
+            .map(|order_id| lock_order(tx, &order_id))
+            .transpose()?;
+        if !issues::resolve(
+            tx.db,
+            &request.tenant_id,
+            &self.issue_id,
+            resolution,
+            request.retention.key_retention,
+        )? {
             let detail = "There is no open shop issue with this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
@@ -106,7 +123,9 @@ impl Command for ResolveIssue {
             order_check::invalidate(tx.db, &request.tenant_id, &order.order_id, tx.now)?;
         }
         let has_message = match &order {
-            Some(order) if matches!(resolution, Resolution::Close | Resolution::Accept) => follow_decision(tx, order)?,
+            Some(order) if matches!(resolution, Resolution::Close | Resolution::Accept) => {
+                follow_decision(tx, order)?
+            }
             _ => false,
         };
         Ok(CommandOutput {
@@ -138,6 +157,8 @@ fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandErr
         save_state(tx.db, tenant_id, order, &ledger, tx.now)?;
     }
     let erp = connectors::capabilities(tx.db, tenant_id)?;
-    of_erp::update(tx.db, tenant_id, order, |issues| decision::review(issues, &ledger, erp))?;
+    of_erp::update(tx.db, tenant_id, order, |issues| {
+        decision::review(issues, &ledger, erp)
+    })?;
     Ok(false)
 }

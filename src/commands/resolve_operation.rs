@@ -47,9 +47,17 @@ fn check_fields_for_outcome(body: &Json, violations: &mut Violations) {
         return;
     }
     if body.get("erpReference").is_some() {
-        violations.add("/erpReference", code::UNKNOWN_MEMBER, "An abandoned message has no ERP reference.");
+        violations.add(
+            "/erpReference",
+            code::UNKNOWN_MEMBER,
+            "An abandoned message has no ERP reference.",
+        );
     } else if body.get("reason").is_none() {
-        violations.add("/reason", code::REQUIRED, "A reason is required to abandon a message.");
+        violations.add(
+            "/reason",
+            code::REQUIRED,
+            "A reason is required to abandon a message.",
+        );
     }
 }
 
@@ -73,7 +81,11 @@ impl Command for ResolveOperation {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let target = resolution::lock_target(tx, &self.operation_id)?;
         self.resolution.check_erp_reference(target.message.kind)?;
-        let Resolution { outcome, erp_reference, reason } = &self.resolution;
+        let Resolution {
+            outcome,
+            erp_reference,
+            reason,
+        } = &self.resolution;
         let decision = match outcome {
             OperationOutcome::Delivered => Decision::Delivered(erp_reference.as_deref()),
             OperationOutcome::Abandoned => Decision::Abandoned,
@@ -91,11 +103,16 @@ impl Resolution {
             (OperationOutcome::Delivered, None) if is_for_erp => {
                 (code::REQUIRED, "The ERP's order number is required.")
             }
-            (OperationOutcome::Delivered, Some(_)) if !is_for_erp => {
-                (code::UNKNOWN_MEMBER, "A message to a customer or a shop has no ERP reference.")
-            }
+            (OperationOutcome::Delivered, Some(_)) if !is_for_erp => (
+                code::UNKNOWN_MEMBER,
+                "A message to a customer or a shop has no ERP reference.",
+            ),
             (OperationOutcome::Delivered | OperationOutcome::Abandoned, _) => return Ok(()),
         };
-        Err(Problem::invalid(vec![Violation::new("/erpReference", code, message)]))
+        Err(Problem::invalid(vec![Violation::new(
+            "/erpReference",
+            code,
+            message,
+        )]))
     }
 }

@@ -51,9 +51,12 @@ impl Command for RetryOperation {
         let target = resolution::lock_target(tx, &self.operation_id)?;
         if let Some(order) = target.rejected_order() {
             check_message_limit(tx, order)?;
-        } else if self.request.since.is_some_and(|seen| seen != target.since.trunc_subsecs(3)) {
-            let detail =
-                "The operation was retried after you read it, and the message may have arrived. Read it again.";
+        } else if self
+            .request
+            .since
+            .is_some_and(|seen| seen != target.since.trunc_subsecs(3))
+        {
+            let detail = "The operation was retried after you read it, and the message may have arrived. Read it again.";
             return Err(Problem::new(Code::OperationNotUnresolved, detail).into());
         }
         Ok(target.decide(tx, Decision::Retry, self.request.reason.as_deref())?)

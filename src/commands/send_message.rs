@@ -62,7 +62,11 @@ impl Command for SendMessage {
             return Err(Problem::about_order(Code::NothingPaid, detail, &order.order_id).into());
         }
         let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&content));
-        let facts = Facts { order_id: &order.order_id, order: &content, paid_amount: &order.paid_amount };
+        let facts = Facts {
+            order_id: &order.order_id,
+            order: &content,
+            paid_amount: &order.paid_amount,
+        };
         let mail = mail(&recipient, template::fill(self.0.template, locale, facts)?);
         let message_id = outbox::enqueue_mail(tx.db, cause(tx), &order, mail)?;
         let row = Message {
@@ -101,7 +105,14 @@ pub fn message_path(message_id: &str) -> String {
 /// The outbox payload of an email.
 fn mail(recipient: &Recipient, text: template::Text) -> Json {
     let name = recipient.name.clone().map(|name| ("name", name));
-    let fields = [("address", recipient.address.clone()), ("subject", text.subject), ("text", text.body)];
-    let fields = name.into_iter().chain(fields).map(|(name, value)| (name.into(), Json::Text(value)));
+    let fields = [
+        ("address", recipient.address.clone()),
+        ("subject", text.subject),
+        ("text", text.body),
+    ];
+    let fields = name
+        .into_iter()
+        .chain(fields)
+        .map(|(name, value)| (name.into(), Json::Text(value)));
     Json::Object(fields.collect())
 }

@@ -47,33 +47,74 @@ impl Command for SetMapping {
     };
 
     fn parse(intent: &Intent) -> Result<SetMapping, Problem> {
-        let Mapping { source, target, reason } = intent.parse()?;
-        let unknown = || invalid("/source", code::NOT_ONE_OF, "Only a SKU, a kind of line or a tax can be mapped.");
+        let Mapping {
+            source,
+            target,
+            reason,
+        } = intent.parse()?;
+        let unknown = || {
+            invalid(
+                "/source",
+                code::NOT_ONE_OF,
+                "Only a SKU, a kind of line or a tax can be mapped.",
+            )
+        };
         let source = Source::from_text(&source).ok_or_else(unknown)?;
-        if target.as_ref().is_some_and(|target| !source.accepts(target)) {
-            return Err(invalid("/target", code::WRONG_TYPE, "This must be a product code, or the id of a tax."));
+        if target
+            .as_ref()
+            .is_some_and(|target| !source.accepts(target))
+        {
+            return Err(invalid(
+                "/target",
+                code::WRONG_TYPE,
+                "This must be a product code, or the id of a tax.",
+            ));
         }
-        Ok(SetMapping { source, target, reason })
+        Ok(SetMapping {
+            source,
+            target,
+            reason,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
         tx.extend_lock_timeout()?;
         let erp = connection::lock(tx.db, tenant_id, Destination::Erp)?.map(|(erp, _)| erp);
-        let erp = erp.filter(|erp| connectors::driver(&erp.kind).is_some_and(|driver| driver.has_mappings()));
-        let erp = erp.ok_or_else(|| invalid("/source", code::NOT_AVAILABLE, "This kind of ERP has no mappings."))?;
+        let erp = erp.filter(|erp| {
+            connectors::driver(&erp.kind).is_some_and(|driver| driver.has_mappings())
+        });
+        let erp = erp.ok_or_else(|| {
+            invalid(
+                "/source",
+                code::NOT_AVAILABLE,
+                "This kind of ERP has no mappings.",
+            )
+        })?;
 
         let mut mappings = erp.read_mappings()?;
         mappings.set(&self.source, self.target.clone());
         if mappings.all().count() > MAX_MAPPINGS {
-            let message = format!("There are {MAX_MAPPINGS} mappings. Correct the SKUs in the shop or in the ERP.");
+            let message = format!(
+                "There are {MAX_MAPPINGS} mappings. Correct the SKUs in the shop or in the ERP."
+            );
             return Err(invalid("/source", code::TOO_MANY, &message).into());
         }
         connection::save_mappings(tx.db, tenant_id, &mappings)?;
 
-        let (decision, state) = if self.target.is_some() { ("map", "mapped") } else { ("unmap", "removed") };
+        let (decision, state) = if self.target.is_some() {
+            ("map", "mapped")
+        } else {
+            ("unmap", "removed")
+        };
         let source = self.source.to_string();
-        audit(tx, decision, &source, self.target.as_deref(), self.reason.as_deref())?;
+        audit(
+            tx,
+            decision,
+            &source,
+            self.target.as_deref(),
+            self.reason.as_deref(),
+        )?;
         Ok(CommandOutput {
             status: 200,
             state,

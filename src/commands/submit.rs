@@ -28,7 +28,10 @@ use crate::telemetry::trace::{Span, SpanKind, traceparent};
 const MAX_ATTEMPTS: u32 = 3;
 
 /// Executes commands.
-#[allow(missing_debug_implementations, reason = "the pool does not implement Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "the pool does not implement Debug"
+)]
 pub struct Service {
     /// The per-tenant caps of this process.
     pub limits: TenantLimits,
@@ -69,7 +72,10 @@ impl Service {
             erps: Arc::default(),
             gate: Gate::default(),
             wait_limit: config.wait_limit,
-            retention: Retention { response_ttl: config.response_ttl, key_retention: config.key_retention },
+            retention: Retention {
+                response_ttl: config.response_ttl,
+                key_retention: config.key_retention,
+            },
         }
     }
 
@@ -91,13 +97,30 @@ impl Service {
         key: &IdempotencyKey,
         request: CommandRequest,
     ) -> Result<Outcome, Problem> {
-        let deadline = Instant::now() + request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
+        let deadline =
+            Instant::now() + request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
         let trace_id = request.trace_id.clone();
-        self.authenticate(&caller.key_hash, &trace_id).await?.require(C::SPEC.scope)?;
+        self.authenticate(&caller.key_hash, &trace_id)
+            .await?
+            .require(C::SPEC.scope)?;
 
-        let Parsed { intent, fingerprint, field_digests, command } = parse_off_thread::<C>(request).await?;
-        let operation_id = claim::operation_id(&caller.tenant_id, &caller.client_id, C::SPEC.name, key.as_str());
-        let Some(permit) = self.gate.enter(self.pool.generation(), &operation_id, deadline).await else {
+        let Parsed {
+            intent,
+            fingerprint,
+            field_digests,
+            command,
+        } = parse_off_thread::<C>(request).await?;
+        let operation_id = claim::operation_id(
+            &caller.tenant_id,
+            &caller.client_id,
+            C::SPEC.name,
+            key.as_str(),
+        );
+        let Some(permit) = self
+            .gate
+            .enter(self.pool.generation(), &operation_id, deadline)
+            .await
+        else {
             return Ok(Outcome::InProgress { operation_id });
         };
         let request = RequestContext {
@@ -118,10 +141,18 @@ impl Service {
         let outcome = self.write(&caller.tenant_id, move |db| {
             // The transaction outlives a client that disconnects, and so must its permit.
             let _permit = permit;
-            traced(&request, parent.as_deref(), || run_with_retries(db, &request, &command, &erps))
+            traced(&request, parent.as_deref(), || {
+                run_with_retries(db, &request, &command, &erps)
+            })
         });
         let outcome = outcome.await.map_err(|error| error.problem(&trace_id))?;
-        if matches!(outcome, Outcome::First { rejected: false, .. }) {
+        if matches!(
+            outcome,
+            Outcome::First {
+                rejected: false,
+                ..
+            }
+        ) {
             self.pool.commits().notify_one();
         }
         Ok(outcome)
@@ -131,8 +162,16 @@ impl Service {
     ///
     /// # Errors
     /// 401 if the key is unknown, revoked or expired; 503 if the database is unavailable.
-    pub async fn authenticate(&self, key_hash: &str, trace_id: &str) -> Result<Arc<Principal>, Problem> {
-        let principal = self.api_keys.get(key_hash).await.map_err(|error| error.problem(trace_id))?;
+    pub async fn authenticate(
+        &self,
+        key_hash: &str,
+        trace_id: &str,
+    ) -> Result<Arc<Principal>, Problem> {
+        let principal = self
+            .api_keys
+            .get(key_hash)
+            .await
+            .map_err(|error| error.problem(trace_id))?;
         principal.ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))
     }
 
@@ -157,7 +196,8 @@ fn traced(
     span.rename(format_args!("transaction {}", request.command));
     span.set("orders.tenant", &request.tenant_id);
     span.set("orders.operation_id", &request.operation_id);
-    traceparent::sync_scope(span.traceparent(), transaction).inspect_err(|_| span.fail("database error"))
+    traceparent::sync_scope(span.traceparent(), transaction)
+        .inspect_err(|_| span.fail("database error"))
 }
 
 /// Calls [`idempotency::run`], and again if the transaction lost a race. `command` is the parsed
@@ -176,7 +216,14 @@ fn run_with_retries<C: Command + Clone>(
         let mut result = idempotency::run(db, request, |db, now| {
             let command = command.clone()?;
             let has_erp = erps.has_erp(db, &request.tenant_id)?;
-            command.execute(&mut Tx { db, request, now, lock_wait, has_erp, already_exists })
+            command.execute(&mut Tx {
+                db,
+                request,
+                now,
+                lock_wait,
+                has_erp,
+                already_exists,
+            })
         });
         if matches!(result, Err(DbError::ClaimStale)) {
             result = key_expiry::delete_expired_key(db, request).and(result);
@@ -185,7 +232,9 @@ fn run_with_retries<C: Command + Clone>(
             Err(DbError::AlreadyExists(_)) if attempt < MAX_ATTEMPTS => already_exists = true,
             Err(DbError::Serialization(_) | DbError::ClaimStale) if attempt < MAX_ATTEMPTS => {}
             Err(DbError::ClaimHeld) if claim::trial_write(db, &request.tenant_id).is_ok() => {
-                return Ok(Outcome::InProgress { operation_id: request.operation_id.clone() });
+                return Ok(Outcome::InProgress {
+                    operation_id: request.operation_id.clone(),
+                });
             }
             result => return result,
         }
@@ -202,7 +251,11 @@ struct ErpCache(Mutex<HashMap<TenantId, Instant>>);
 impl ErpCache {
     fn has_erp(&self, db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
         let now = Instant::now();
-        if self.seen().get(tenant_id).is_some_and(|seen_at| now < *seen_at + cache::TTL) {
+        if self
+            .seen()
+            .get(tenant_id)
+            .is_some_and(|seen_at| now < *seen_at + cache::TTL)
+        {
             return Ok(true);
         }
         let has_erp = connection::has_erp(db, tenant_id)?;
@@ -232,28 +285,54 @@ async fn parse_off_thread<C: Command>(request: CommandRequest) -> Result<Parsed<
         return parse(request);
     }
     let parsed = tokio::task::spawn_blocking(move || parse(request)).await;
-    parsed.map_err(|_| Problem::new(Code::InternalError, "The request body could not be processed."))?
+    parsed.map_err(|_| {
+        Problem::new(
+            Code::InternalError,
+            "The request body could not be processed.",
+        )
+    })?
 }
 
 fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
-    let CommandRequest { parameters, if_match, if_none_match, body, .. } = request;
+    let CommandRequest {
+        parameters,
+        if_match,
+        if_none_match,
+        body,
+        ..
+    } = request;
     // HTTP libraries send "no body" as zero bytes or as `null`.
     let body = if C::SPEC.body_may_be_empty && matches!(body.trim_ascii(), b"" | b"null") {
         Json::Object(Vec::new())
     } else {
-        json::parse(&body).map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?
+        json::parse(&body)
+            .map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?
     };
     let method = C::SPEC.method.as_str();
     let route = C::SPEC.route;
     let table = C::SPEC.body;
     let normal = table.normal(&body);
-    let intent = Intent { method, route, parameters, if_match, if_none_match, table, body, normal };
+    let intent = Intent {
+        method,
+        route,
+        parameters,
+        if_match,
+        if_none_match,
+        table,
+        body,
+        normal,
+    };
     match C::parse(&intent) {
         Err(problem) if problem.code.entry().storage == Storage::NotStored => Err(problem),
         command => {
             let fingerprint = Fingerprint::of(&intent);
             let field_digests = difference::field_digests(&intent, &fingerprint);
-            Ok(Parsed { intent, fingerprint, field_digests, command })
+            Ok(Parsed {
+                intent,
+                fingerprint,
+                field_digests,
+                command,
+            })
         }
     }
 }

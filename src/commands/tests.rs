@@ -60,11 +60,21 @@ fn send(db: &mut Db, body: &str) -> Result<Outcome, DbError> {
         field_digests: String::new(),
         trace_id: "0".repeat(32),
         deadline,
-        retention: Retention { response_ttl: Duration::from_hours(1), key_retention: Duration::from_hours(2) },
+        retention: Retention {
+            response_ttl: Duration::from_hours(1),
+            key_retention: Duration::from_hours(2),
+        },
         intent: intent.clone(),
     };
     idempotency::run(db, &request, |db, now| {
-        let mut tx = Tx { db, request: &request, now, lock_wait: Duration::ZERO, has_erp: true, already_exists: false };
+        let mut tx = Tx {
+            db,
+            request: &request,
+            now,
+            lock_wait: Duration::ZERO,
+            has_erp: true,
+            already_exists: false,
+        };
         CreateOrder::parse(&intent)?.execute(&mut tx)
     })
 }

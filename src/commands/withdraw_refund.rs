@@ -44,22 +44,32 @@ impl Command for WithdrawRefund {
 
     fn parse(intent: &Intent) -> Result<WithdrawRefund, Problem> {
         let Withdrawal { external_refund_id } = intent.parse()?;
-        Ok(WithdrawRefund { order_id: OrderId::from(intent.parameter(ORDER_ID)), external_refund_id })
+        Ok(WithdrawRefund {
+            order_id: OrderId::from(intent.parameter(ORDER_ID)),
+            external_refund_id,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
         let order = lock_order(tx, &self.order_id)?;
         let mut rows = refund::of_order(tx.db, tenant_id, &order.order_id)?.into_iter();
-        let Some(row) = rows.find(|row| row.external_refund_id.as_ref() == Some(&self.external_refund_id)) else {
+        let Some(row) =
+            rows.find(|row| row.external_refund_id.as_ref() == Some(&self.external_refund_id))
+        else {
             let detail = "The order has no refund with this externalRefundId.";
             return Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into());
         };
-        let update = Update::new(tx.db, tenant_id, &order, Event::RefundDeleted(row.refund_id.clone()))?;
+        let update = Update::new(
+            tx.db,
+            tenant_id,
+            &order,
+            Event::RefundDeleted(row.refund_id.clone()),
+        )?;
         refund::delete(tx.db, &row)?;
         update.save(tx.db, tx.now)?;
-        let was_unsent =
-            lifecycle::withdraw_unsent_refund(tx, &row)? || lifecycle::was_never_exported(tx.db, tenant_id, &order)?;
+        let was_unsent = lifecycle::withdraw_unsent_refund(tx, &row)?
+            || lifecycle::was_never_exported(tx.db, tenant_id, &order)?;
         if tx.has_erp && !update.has_message() && !was_unsent {
             let shop_id = order.external_order_id.as_deref().unwrap_or_default();
             let issue = Issue::refund_deleted(&order.channel, shop_id, &self.external_refund_id);

@@ -17,7 +17,11 @@ impl CorsOrigins {
         match text {
             "*" => Some(CorsOrigins::Any),
             "" => Some(CorsOrigins::These(Vec::new())),
-            list => list.split(',').map(|origin| parse_origin(origin.trim())).collect::<Option<_>>().map(Self::These),
+            list => list
+                .split(',')
+                .map(|origin| parse_origin(origin.trim()))
+                .collect::<Option<_>>()
+                .map(Self::These),
         }
     }
 }
@@ -26,7 +30,8 @@ impl CorsOrigins {
 /// `https://shop.example:443` would silently never match.
 fn parse_origin(text: &str) -> Option<String> {
     let url = Url::parse(text).ok()?;
-    (matches!(url.scheme(), "http" | "https") && url.origin().ascii_serialization() == text).then(|| text.to_owned())
+    (matches!(url.scheme(), "http" | "https") && url.origin().ascii_serialization() == text)
+        .then(|| text.to_owned())
 }
 
 #[cfg(test)]
@@ -36,7 +41,10 @@ mod tests {
     #[test]
     fn parses_a_list_of_origins() {
         let origins = CorsOrigins::parse("https://shop.example, http://localhost:3000");
-        let expected = vec!["https://shop.example".to_owned(), "http://localhost:3000".to_owned()];
+        let expected = vec![
+            "https://shop.example".to_owned(),
+            "http://localhost:3000".to_owned(),
+        ];
         assert_eq!(origins, Some(CorsOrigins::These(expected)));
         assert_eq!(CorsOrigins::parse(""), Some(CorsOrigins::These(vec![])));
         assert_eq!(CorsOrigins::parse("*"), Some(CorsOrigins::Any));

@@ -20,12 +20,16 @@ impl DatabaseUrl {
     pub(super) fn parse(text: &str) -> Option<DatabaseUrl> {
         match text.split_once("://")? {
             // An in-memory database would lose orders on exit, and differ between connections.
-            ("sqlite", path) if path.is_empty() || path.starts_with(':') || path.contains('?') => None,
+            ("sqlite", path) if path.is_empty() || path.starts_with(':') || path.contains('?') => {
+                None
+            }
             // SQLite would read this as a URI, which can name an in-memory database.
             ("sqlite", path) if path.starts_with("file:") => None,
             ("sqlite", path) if path.ends_with('/') => None,
             ("sqlite", path) => Some(DatabaseUrl::Sqlite(PathBuf::from(path))),
-            ("postgres" | "postgresql", rest) if is_unambiguous(rest) && !lists_hosts_as_a_parameter(rest) => {
+            ("postgres" | "postgresql", rest)
+                if is_unambiguous(rest) && !lists_hosts_as_a_parameter(rest) =>
+            {
                 Some(DatabaseUrl::Postgres(text.to_owned()))
             }
             _ => None,
@@ -47,7 +51,9 @@ impl DatabaseUrl {
 
     /// Whether libpq takes the host from `PGHOST`.
     pub(super) fn has_no_host(&self) -> bool {
-        let DatabaseUrl::Postgres(url) = self else { return false };
+        let DatabaseUrl::Postgres(url) = self else {
+            return false;
+        };
         let hosts = hosts(url.split_once("://").unwrap_or_default().1);
         (hosts.is_empty() || hosts.starts_with(':')) && !url.contains("host=")
     }
@@ -79,24 +85,35 @@ impl fmt::Debug for DatabaseUrl {
 /// Returns `one:5432,two` for `user@one:5432,two/database`.
 fn hosts(rest: &str) -> &str {
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
-    authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts)
+    authority
+        .rsplit_once('@')
+        .map_or(authority, |(_, hosts)| hosts)
 }
 
 /// Whether libpq will split the URL as intended. If not, it prints parts of the password in its
 /// errors: as a hostname or port after an unescaped '@', '/' or '%', as a parameter after '&' or
 /// '=', or the whole URL if it contains a space.
 fn is_unambiguous(rest: &str) -> bool {
-    let ports_are_numbers = hosts(rest).split(',').all(|host| match host.rsplit_once(':') {
-        Some((_, port)) if !port.ends_with(']') => port.bytes().all(|byte| byte.is_ascii_digit()),
-        _ => true,
-    });
+    let ports_are_numbers = hosts(rest)
+        .split(',')
+        .all(|host| match host.rsplit_once(':') {
+            Some((_, port)) if !port.ends_with(']') => {
+                port.bytes().all(|byte| byte.is_ascii_digit())
+            }
+            _ => true,
+        });
     let escapes_are_whole = rest.split('%').skip(1).all(|escape| {
         let digits = escape.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
     });
-    let parameters = rest.split_once('?').filter(|(_, query)| !query.is_empty()).map(|(_, query)| query.split('&'));
-    let has_pairs_only = parameters.is_none_or(|mut pairs| pairs.all(|pair| pair.matches('=').count() == 1));
-    let has_whitespace = rest.contains(|character: char| character.is_whitespace() || character.is_control());
+    let parameters = rest
+        .split_once('?')
+        .filter(|(_, query)| !query.is_empty())
+        .map(|(_, query)| query.split('&'));
+    let has_pairs_only =
+        parameters.is_none_or(|mut pairs| pairs.all(|pair| pair.matches('=').count() == 1));
+    let has_whitespace =
+        rest.contains(|character: char| character.is_whitespace() || character.is_control());
     let is_readable = !rest.is_empty() && !has_whitespace && rest.matches('@').count() <= 1;
     is_readable && ports_are_numbers && escapes_are_whole && has_pairs_only
 }
@@ -104,15 +121,20 @@ fn is_unambiguous(rest: &str) -> bool {
 /// libpq also accepts `?host=a,b`, but that bypasses the service's own choice of host, so it could
 /// stay on the old primary after a failover.
 fn lists_hosts_as_a_parameter(rest: &str) -> bool {
-    let mut parameters = url::form_urlencoded::parse(rest.split_once('?').unwrap_or_default().1.as_bytes());
+    let mut parameters =
+        url::form_urlencoded::parse(rest.split_once('?').unwrap_or_default().1.as_bytes());
     parameters.any(|(name, value)| matches!(&*name, "host" | "hostaddr") && value.contains(','))
 }
 
 /// Replaces every password with `***`, both after the user name and in parameters. Text that is not
 /// a URL is hidden entirely, since the secret could be anywhere in it.
 pub(super) fn redact(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return "***".to_owned() };
-    let (location, query) = rest.split_once('?').map_or((rest, None), |(location, query)| (location, Some(query)));
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return "***".to_owned();
+    };
+    let (location, query) = rest
+        .split_once('?')
+        .map_or((rest, None), |(location, query)| (location, Some(query)));
     // Split at the last '@': an unescaped password may contain '@' or '/'.
     let location = match location.rsplit_once('@') {
         Some((user, host)) => match user.split_once(':') {
@@ -153,16 +175,34 @@ mod tests {
     #[test]
     fn a_sqlite_url_is_a_path() {
         let relative = DatabaseUrl::parse("sqlite://data/orders.db");
-        assert_eq!(relative, Some(DatabaseUrl::Sqlite(PathBuf::from("data/orders.db"))));
+        assert_eq!(
+            relative,
+            Some(DatabaseUrl::Sqlite(PathBuf::from("data/orders.db")))
+        );
         let absolute = DatabaseUrl::parse("sqlite:///var/lib/orders.db");
-        assert_eq!(absolute, Some(DatabaseUrl::Sqlite(PathBuf::from("/var/lib/orders.db"))));
+        assert_eq!(
+            absolute,
+            Some(DatabaseUrl::Sqlite(PathBuf::from("/var/lib/orders.db")))
+        );
     }
 
     #[test]
     fn only_the_default_file_is_the_default() {
-        assert!(DatabaseUrl::parse("sqlite://data/orders.db").unwrap().is_default());
-        assert!(!DatabaseUrl::parse("sqlite:///data/orders.db").unwrap().is_default());
-        assert!(!DatabaseUrl::parse("postgres://data/orders.db").unwrap().is_default());
+        assert!(
+            DatabaseUrl::parse("sqlite://data/orders.db")
+                .unwrap()
+                .is_default()
+        );
+        assert!(
+            !DatabaseUrl::parse("sqlite:///data/orders.db")
+                .unwrap()
+                .is_default()
+        );
+        assert!(
+            !DatabaseUrl::parse("postgres://data/orders.db")
+                .unwrap()
+                .is_default()
+        );
     }
 
     #[test]
@@ -187,7 +227,10 @@ mod tests {
 
     #[test]
     fn rejects_a_host_list_in_a_parameter() {
-        for text in ["postgres:///orders?host=a,b", "postgres:///orders?port=1&hostaddr=10.0.0.1%2C10.0.0.2"] {
+        for text in [
+            "postgres:///orders?host=a,b",
+            "postgres:///orders?port=1&hostaddr=10.0.0.1%2C10.0.0.2",
+        ] {
             assert_eq!(DatabaseUrl::parse(text), None, "{text}");
         }
         assert!(DatabaseUrl::parse("postgres://a,b/orders?application_name=c,d").is_some());
@@ -222,15 +265,36 @@ mod tests {
     #[test]
     fn no_password_is_ever_shown() {
         for (url, shown) in [
-            ("postgres://shop:s3cret@db:5432/orders", "postgres://shop:***@db:5432/orders"),
-            ("postgres://shop:s3c@ret@db/orders", "postgres://shop:***@db/orders"),
-            ("postgres://shop:s3c/ret@db/orders", "postgres://shop:***@db/orders"),
-            ("postgres://shop:s3c:ret@a:1,b:2/orders", "postgres://shop:***@a:1,b:2/orders"),
+            (
+                "postgres://shop:s3cret@db:5432/orders",
+                "postgres://shop:***@db:5432/orders",
+            ),
+            (
+                "postgres://shop:s3c@ret@db/orders",
+                "postgres://shop:***@db/orders",
+            ),
+            (
+                "postgres://shop:s3c/ret@db/orders",
+                "postgres://shop:***@db/orders",
+            ),
+            (
+                "postgres://shop:s3c:ret@a:1,b:2/orders",
+                "postgres://shop:***@a:1,b:2/orders",
+            ),
             ("postgres://shop:s3c?ret@db/orders", "postgres://***"),
             ("postgres://shop@db/orders", "postgres://shop@db/orders"),
-            ("postgres://db/orders?user=shop&password=s3cret", "postgres://db/orders?user=shop&password=***"),
-            ("postgres://db/orders?sslpassword=s3cret&a=b", "postgres://db/orders?sslpassword=***&a=b"),
-            ("mysql://root:s3cret@db/orders", "mysql://root:***@db/orders"),
+            (
+                "postgres://db/orders?user=shop&password=s3cret",
+                "postgres://db/orders?user=shop&password=***",
+            ),
+            (
+                "postgres://db/orders?sslpassword=s3cret&a=b",
+                "postgres://db/orders?sslpassword=***&a=b",
+            ),
+            (
+                "mysql://root:s3cret@db/orders",
+                "mysql://root:***@db/orders",
+            ),
             ("shop:s3cret@db", "***"),
         ] {
             assert_eq!(redact(url), shown);
@@ -241,12 +305,15 @@ mod tests {
     #[test]
     fn neither_we_nor_libpq_print_a_part_of_a_password() {
         let unreachable = "127.0.0.1:1/orders";
-        for character in
-            (' '..='~').filter(|character| !character.is_alphanumeric()).chain(['\t', '\n', 'ü', '€', '\u{a0}'])
+        for character in (' '..='~')
+            .filter(|character| !character.is_alphanumeric())
+            .chain(['\t', '\n', 'ü', '€', '\u{a0}'])
         {
-            for password in
-                [format!("{character}s3cret"), format!("s3cr{character}s3cret"), format!("s3cret{character}")]
-            {
+            for password in [
+                format!("{character}s3cret"),
+                format!("s3cr{character}s3cret"),
+                format!("s3cret{character}"),
+            ] {
                 let escaped = utf8_percent_encode(&password, NON_ALPHANUMERIC).to_string();
                 for url in [
                     format!("postgres://shop:{password}@{unreachable}"),
@@ -270,8 +337,13 @@ mod tests {
     #[test]
     fn pgoptions_apply_unless_the_url_has_options() {
         let options = "-c search_path=shop".to_owned();
-        let with = |url| DatabaseUrl::parse(url).expect("a valid URL").with_options(Some(&options));
-        let added = DatabaseUrl::Postgres("postgres://h/d?options=%2Dc%20search%5Fpath%3Dshop".to_owned());
+        let with = |url| {
+            DatabaseUrl::parse(url)
+                .expect("a valid URL")
+                .with_options(Some(&options))
+        };
+        let added =
+            DatabaseUrl::Postgres("postgres://h/d?options=%2Dc%20search%5Fpath%3Dshop".to_owned());
         assert_eq!(with("postgres://h/d"), added);
         assert_eq!(
             with("postgres://h/d?options=-cx%3Dy"),
@@ -283,6 +355,9 @@ mod tests {
     #[test]
     fn debug_and_display_hide_the_password() {
         let url = DatabaseUrl::parse("postgres://shop:s3cret@db/orders").unwrap();
-        assert_eq!(format!("{url} {url:?}"), r#"postgres://shop:***@db/orders "postgres://shop:***@db/orders""#);
+        assert_eq!(
+            format!("{url} {url:?}"),
+            r#"postgres://shop:***@db/orders "postgres://shop:***@db/orders""#
+        );
     }
 }

@@ -10,21 +10,31 @@ use std::path::{Path, PathBuf};
 use super::{ConfigError, LogFormat, SECRET_PREFIX, names};
 
 /// Former settings. They cause a warning, so that they do not prevent the start after an upgrade.
-const RETIRED: &[&str] = &["ORDERS_CLEANER_BATCH", "ORDERS_DAILY_QUOTA", "ORDERS_WORKERS"];
+const RETIRED: &[&str] = &[
+    "ORDERS_CLEANER_BATCH",
+    "ORDERS_DAILY_QUOTA",
+    "ORDERS_WORKERS",
+];
 
 /// The conventional variables for an outbound proxy.
 const PROXIES: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
 
 /// The variables of `.env` and the environment, with connection secrets read from their files.
 pub(super) fn variables() -> Result<BTreeMap<String, String>, ConfigError> {
-    read_secret_files(given_variables()?, |name| name.starts_with(SECRET_PREFIX) || name == "DATABASE_URL")
+    read_secret_files(given_variables()?, |name| {
+        name.starts_with(SECRET_PREFIX) || name == "DATABASE_URL"
+    })
 }
 
 /// The log format alone, so that an error in another setting can be reported in it.
 #[must_use]
 pub fn log_format() -> LogFormat {
-    let variables = given_variables().or_else(|_| merge(BTreeMap::new(), env::vars_os())).unwrap_or_default();
-    let format = variables.get("ORDERS_LOG").and_then(|text| super::parse::log_format(text.trim()).ok());
+    let variables = given_variables()
+        .or_else(|_| merge(BTreeMap::new(), env::vars_os()))
+        .unwrap_or_default();
+    let format = variables
+        .get("ORDERS_LOG")
+        .and_then(|text| super::parse::log_format(text.trim()).ok());
     format.unwrap_or(LogFormat::Text)
 }
 
@@ -33,15 +43,29 @@ pub(super) fn read_secret_files(
     mut variables: BTreeMap<String, String>,
     is_secret: fn(&str) -> bool,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
-    let files: Vec<_> = variables.extract_if(.., |name, _| name.strip_suffix("_FILE").is_some_and(is_secret)).collect();
+    let files: Vec<_> = variables
+        .extract_if(.., |name, _| {
+            name.strip_suffix("_FILE").is_some_and(is_secret)
+        })
+        .collect();
     for (name, path) in files.into_iter().filter(|(_, path)| !path.is_empty()) {
         let target = name.strip_suffix("_FILE").unwrap_or(&name);
-        let error = |problem: String| ConfigError::SecretFile { name: name.escape_debug().to_string(), problem };
+        let error = |problem: String| ConfigError::SecretFile {
+            name: name.escape_debug().to_string(),
+            problem,
+        };
         if variables.get(target).is_some_and(|value| !value.is_empty()) {
-            return Err(error(format!("cannot be combined with {}", target.escape_debug())));
+            return Err(error(format!(
+                "cannot be combined with {}",
+                target.escape_debug()
+            )));
         }
-        let content = fs::read_to_string(path)
-            .map_err(|cause| error(format!("names a file that cannot be read ({})", cause.kind())))?;
+        let content = fs::read_to_string(path).map_err(|cause| {
+            error(format!(
+                "names a file that cannot be read ({})",
+                cause.kind()
+            ))
+        })?;
         let value = content.trim_end_matches(['\r', '\n']);
         if value.is_empty() {
             return Err(error("names an empty file".to_owned()));
@@ -54,7 +78,10 @@ pub(super) fn read_secret_files(
 /// The variables of `.env`, overridden by those of the environment. The file is read into a map,
 /// because modifying the process environment is not thread-safe.
 fn given_variables() -> Result<BTreeMap<String, String>, ConfigError> {
-    let from_file = match env::current_dir().ok().and_then(|directory| find_file(&directory)) {
+    let from_file = match env::current_dir()
+        .ok()
+        .and_then(|directory| find_file(&directory))
+    {
         Some(file) => parse(&read(&file)?)?,
         None => BTreeMap::new(),
     };
@@ -64,8 +91,12 @@ fn given_variables() -> Result<BTreeMap<String, String>, ConfigError> {
 /// Finds `.env` in `directory` or its nearest ancestor. A dangling link counts as found: falling
 /// back to the defaults would serve a new, empty database.
 fn find_file(directory: &Path) -> Option<PathBuf> {
-    let is_absent =
-        |error: io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied);
+    let is_absent = |error: io::Error| {
+        matches!(
+            error.kind(),
+            io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
+        )
+    };
     directory
         .ancestors()
         .map(|directory| directory.join(".env"))
@@ -76,7 +107,9 @@ fn find_file(directory: &Path) -> Option<PathBuf> {
 fn read(file: &Path) -> Result<String, ConfigError> {
     let text = fs::read_to_string(file).map_err(|error| file_error(&dotenvy::Error::Io(error)))?;
     if text.is_empty() {
-        return Err(ConfigError::DotEnv { problem: "is empty (remove it, or add a comment)".to_owned() });
+        return Err(ConfigError::DotEnv {
+            problem: "is empty (remove it, or add a comment)".to_owned(),
+        });
     }
     Ok(text)
 }
@@ -86,8 +119,12 @@ fn merge(
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
     for (name, value) in environment {
-        let Some(name) = name.to_str().filter(|name| is_relevant(name)) else { continue };
-        let value = value.into_string().map_err(|_| ConfigError::NotUnicode { name: name.to_owned() })?;
+        let Some(name) = name.to_str().filter(|name| is_relevant(name)) else {
+            continue;
+        };
+        let value = value.into_string().map_err(|_| ConfigError::NotUnicode {
+            name: name.to_owned(),
+        })?;
         variables.insert(name.to_owned(), value);
     }
     Ok(variables)
@@ -97,7 +134,10 @@ fn is_relevant(name: &str) -> bool {
     name.starts_with("ORDERS_")
         || name.starts_with("OTEL_")
         || PROXIES.contains(&name)
-        || matches!(name, "DATABASE_URL" | "DATABASE_URL_FILE" | "RUST_LOG" | "PGOPTIONS" | "PGHOST")
+        || matches!(
+            name,
+            "DATABASE_URL" | "DATABASE_URL_FILE" | "RUST_LOG" | "PGOPTIONS" | "PGHOST"
+        )
 }
 
 /// A private-use character that replaces `$` during parsing.
@@ -108,15 +148,25 @@ const DOLLAR: char = '\u{f8ff}';
 fn parse(text: &str) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut is_escaped = false;
     let hide = |character| {
-        let hidden = if character == '$' && !is_escaped { DOLLAR } else { character };
+        let hidden = if character == '$' && !is_escaped {
+            DOLLAR
+        } else {
+            character
+        };
         is_escaped = character == '\\' && !is_escaped;
         hidden
     };
     // Windows editors add a byte order mark.
-    let text: String = text.trim_start_matches('\u{feff}').chars().map(hide).collect();
+    let text: String = text
+        .trim_start_matches('\u{feff}')
+        .chars()
+        .map(hide)
+        .collect();
     let lines = dotenvy::from_read_iter(text.as_bytes());
     let lines = lines.map(|line| line.map(|(name, value)| (name, value.replace(DOLLAR, "$"))));
-    lines.collect::<Result<_, _>>().map_err(|error| file_error(&error))
+    lines
+        .collect::<Result<_, _>>()
+        .map_err(|error| file_error(&error))
 }
 
 /// The errors of `dotenvy` quote the line, which may hold a secret. Report at most a known name.
@@ -140,12 +190,26 @@ fn file_error(error: &dotenvy::Error) -> ConfigError {
 /// # Errors
 /// The first unknown name, with the most similar known one.
 pub fn reject_unknown<'a>(variables: impl Iterator<Item = &'a str>) -> Result<(), ConfigError> {
-    let variables: Vec<&str> = variables.filter(|name| name.starts_with("ORDERS_")).collect();
-    let services: Vec<&str> = variables.iter().filter_map(|name| name.strip_suffix("_SERVICE_HOST")).collect();
-    for name in variables.iter().copied().filter(|name| !name.starts_with(SECRET_PREFIX)) {
-        let is_injected = services.iter().any(|service| is_service_link(name, service));
+    let variables: Vec<&str> = variables
+        .filter(|name| name.starts_with("ORDERS_"))
+        .collect();
+    let services: Vec<&str> = variables
+        .iter()
+        .filter_map(|name| name.strip_suffix("_SERVICE_HOST"))
+        .collect();
+    for name in variables
+        .iter()
+        .copied()
+        .filter(|name| !name.starts_with(SECRET_PREFIX))
+    {
+        let is_injected = services
+            .iter()
+            .any(|service| is_service_link(name, service));
         if !is_injected && !RETIRED.contains(&name) && !names().any(|known| known == name) {
-            return Err(ConfigError::Unknown { name: name.escape_debug().to_string(), nearest: nearest(name) });
+            return Err(ConfigError::Unknown {
+                name: name.escape_debug().to_string(),
+                nearest: nearest(name),
+            });
         }
     }
     Ok(())
@@ -161,8 +225,11 @@ fn is_service_link(name: &str, service: &str) -> bool {
 /// One warning for each variable that is set, but does not have the expected effect.
 pub(super) fn warnings(variables: &BTreeMap<String, String>) -> Vec<String> {
     let retired = RETIRED.iter().filter(|name| variables.contains_key(**name));
-    let retired = retired.map(|name| format!("{name} is no longer a setting and has no effect; remove it"));
-    let proxy = PROXIES.iter().find(|name| variables.get(**name).is_some_and(|value| !value.is_empty()));
+    let retired =
+        retired.map(|name| format!("{name} is no longer a setting and has no effect; remove it"));
+    let proxy = PROXIES
+        .iter()
+        .find(|name| variables.get(**name).is_some_and(|value| !value.is_empty()));
     let proxy = proxy.map(|name| {
         format!("{name} is set, but proxies are not supported; ERPs, shops and mail servers are contacted directly")
     });
@@ -170,7 +237,9 @@ pub(super) fn warnings(variables: &BTreeMap<String, String>) -> Vec<String> {
 }
 
 fn nearest(name: &str) -> String {
-    names().min_by_key(|known| strsim::damerau_levenshtein(known, name)).expect("there are settings")
+    names()
+        .min_by_key(|known| strsim::damerau_levenshtein(known, name))
+        .expect("there are settings")
 }
 
 #[cfg(test)]
@@ -188,11 +257,26 @@ mod tests {
     fn the_environment_overrides_the_file_and_unrelated_variables_are_ignored() {
         let file = "# a comment\nexport ORDERS_BIND='127.0.0.1:1'\nORDERS_SECRET_A=\"a b\"\n";
         let file = parse(file).expect("the file is good");
-        let environment = [("ORDERS_BIND", "127.0.0.1:2"), ("RUST_LOG", "warn"), ("PATH", "/bin")];
-        let environment = environment.map(|(name, value)| (OsString::from(name), OsString::from(value)));
+        let environment = [
+            ("ORDERS_BIND", "127.0.0.1:2"),
+            ("RUST_LOG", "warn"),
+            ("PATH", "/bin"),
+        ];
+        let environment =
+            environment.map(|(name, value)| (OsString::from(name), OsString::from(value)));
         let variables = merge(file, environment.into_iter()).expect("all is text");
-        let found: Vec<_> = variables.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        assert_eq!(found, [("ORDERS_BIND", "127.0.0.1:2"), ("ORDERS_SECRET_A", "a b"), ("RUST_LOG", "warn")]);
+        let found: Vec<_> = variables
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .collect();
+        assert_eq!(
+            found,
+            [
+                ("ORDERS_BIND", "127.0.0.1:2"),
+                ("ORDERS_SECRET_A", "a b"),
+                ("RUST_LOG", "warn")
+            ]
+        );
     }
 
     #[test]
@@ -210,13 +294,22 @@ mod tests {
         assert_eq!(find_file(home.path()), Some(link));
         let broken = home.path().join("loop");
         std::os::unix::fs::symlink("loop", &broken).unwrap();
-        assert_eq!(find_file(&broken), Some(broken.join(".env")), "an I/O error does not mean absent");
+        assert_eq!(
+            find_file(&broken),
+            Some(broken.join(".env")),
+            "an I/O error does not mean absent"
+        );
     }
 
     #[test]
     fn an_empty_file_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert!(read(file.path()).unwrap_err().to_string().starts_with(".env is empty"));
+        assert!(
+            read(file.path())
+                .unwrap_err()
+                .to_string()
+                .starts_with(".env is empty")
+        );
         std::fs::write(&file, "# all are the defaults\n").unwrap();
         assert!(parse(&read(file.path()).unwrap()).unwrap().is_empty());
     }
@@ -235,23 +328,45 @@ mod tests {
             ("a$ # it's ours", "a$"),
         ] {
             let read = parse(&format!("\u{feff}ORDERS_SECRET_A={written}\n"));
-            assert_eq!(read, Ok([("ORDERS_SECRET_A".to_owned(), meant.to_owned())].into()), "{written}");
+            assert_eq!(
+                read,
+                Ok([("ORDERS_SECRET_A".to_owned(), meant.to_owned())].into()),
+                "{written}"
+            );
         }
     }
 
     #[test]
     fn a_parse_error_does_not_quote_the_line() {
         let line = error_message("ORDERS_SECRET_A='s3cret\n");
-        assert!(line.contains("ORDERS_SECRET_A") && !line.contains("s3cret") && !line.contains('\n'), "{line}");
+        assert!(
+            line.contains("ORDERS_SECRET_A") && !line.contains("s3cret") && !line.contains('\n'),
+            "{line}"
+        );
         let line = error_message("ORDERS_SECRET_A=begin\ns3cret half= \"x\n");
-        assert!(line.starts_with(".env has a line that is not NAME=value: ") && !line.contains("s3cret"), "{line}");
+        assert!(
+            line.starts_with(".env has a line that is not NAME=value: ")
+                && !line.contains("s3cret"),
+            "{line}"
+        );
     }
 
     #[test]
     fn invalid_utf8_is_rejected_only_in_relevant_variables() {
         let bytes = || OsString::from_vec(vec![0xff]);
         let rejected = merge([].into(), [("ORDERS_BIND".into(), bytes())].into_iter());
-        assert_eq!(rejected, Err(ConfigError::NotUnicode { name: "ORDERS_BIND".to_owned() }));
-        assert_eq!(merge([].into(), [("PATH".into(), bytes()), (bytes(), bytes())].into_iter()), Ok([].into()));
+        assert_eq!(
+            rejected,
+            Err(ConfigError::NotUnicode {
+                name: "ORDERS_BIND".to_owned()
+            })
+        );
+        assert_eq!(
+            merge(
+                [].into(),
+                [("PATH".into(), bytes()), (bytes(), bytes())].into_iter()
+            ),
+            Ok([].into())
+        );
     }
 }

@@ -55,9 +55,16 @@ pub enum ConfigError {
 
 impl ConfigError {
     pub(super) fn invalid(name: &str, value: &str, expected: &str) -> ConfigError {
-        let value =
-            if name == "DATABASE_URL" && !value.is_empty() { database::redact(value) } else { value.to_owned() };
+        let value = if name == "DATABASE_URL" && !value.is_empty() {
+            database::redact(value)
+        } else {
+            value.to_owned()
+        };
         let value = value.escape_debug().to_string();
-        ConfigError::Invalid { name: name.to_owned(), value, expected: expected.to_owned() }
+        ConfigError::Invalid {
+            name: name.to_owned(),
+            value,
+            expected: expected.to_owned(),
+        }
     }
 }

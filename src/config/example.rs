@@ -43,7 +43,12 @@ pub fn env_example() -> String {
         paragraphs.extend(setting.get_help_heading().map(heading));
         paragraphs.push(describe(setting));
     }
-    paragraphs.extend([heading("Traces"), TRACES.to_owned(), heading("Secrets"), SECRETS.to_owned()]);
+    paragraphs.extend([
+        heading("Traces"),
+        TRACES.to_owned(),
+        heading("Secrets"),
+        SECRETS.to_owned(),
+    ]);
     paragraphs.join("\n")
 }
 
@@ -53,10 +58,17 @@ fn heading(title: &str) -> String {
 
 fn describe(setting: &Arg) -> String {
     let name = name_of(setting);
-    let help = setting.get_help().expect("every setting has a doc comment").to_string();
+    let help = setting
+        .get_help()
+        .expect("every setting has a doc comment")
+        .to_string();
     let help = comment(&format!("{}.", help.trim_end_matches('.')));
     let values = comment(&format!("Values: {}.", valid_values(&name)));
-    let default = setting.get_default_values().first().expect("every setting has a default").to_string_lossy();
+    let default = setting
+        .get_default_values()
+        .first()
+        .expect("every setting has a default")
+        .to_string_lossy();
     format!("{help}{values}#{name}={default}\n")
 }
 
@@ -72,7 +84,10 @@ fn valid_values(name: &str) -> String {
 fn comment(text: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
-        match lines.last_mut().filter(|line| line.len() + 1 + word.len() <= WIDTH) {
+        match lines
+            .last_mut()
+            .filter(|line| line.len() + 1 + word.len() <= WIDTH)
+        {
             Some(line) => line.extend([" ", word]),
             None => lines.push(format!("# {word}")),
         }

@@ -36,7 +36,10 @@ type OrKeyword<T> = Option<T>;
 /// All settings, parsed and validated.
 // A `help_heading` starts a new section of `.env.example`.
 #[derive(Clone, Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent settings"
+)]
 pub struct Config {
     /// The database. SQLite suits a first look and a single process; use PostgreSQL in production.
     /// `sqlite:///var/lib/orders/orders.db` is an absolute path. Only the directory of the default
@@ -270,7 +273,8 @@ impl Config {
         if let Some(hosts) = variables.get("PGHOST").filter(|hosts| hosts.contains(','))
             && config.database.has_no_host()
         {
-            let expected = "one host; list several in DATABASE_URL, as in postgres://shop@db1,db2/orders";
+            let expected =
+                "one host; list several in DATABASE_URL, as in postgres://shop@db1,db2/orders";
             return Err(ConfigError::invalid("PGHOST", hosts, expected));
         }
         if let Err(error) = otel::export(&variables) {
@@ -278,7 +282,11 @@ impl Config {
         }
         config.warnings.extend(environment::warnings(&variables));
         let database = config.database.with_options(variables.get("PGOPTIONS"));
-        Ok(Config { database, secrets: variables.into_iter().collect(), ..config })
+        Ok(Config {
+            database,
+            secrets: variables.into_iter().collect(),
+            ..config
+        })
     }
 
     /// Reads the settings from `lookup`, which returns the value of a variable if it is set. The
@@ -289,13 +297,17 @@ impl Config {
     pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Config, ConfigError> {
         // clap's `env` can only read the process environment, so each variable is passed as the
         // option `--NAME=value` instead.
-        let arguments = names().filter_map(|name| lookup(&name).map(|value| format!("--{name}={}", value.trim())));
+        let arguments = names()
+            .filter_map(|name| lookup(&name).map(|value| format!("--{name}={}", value.trim())));
         let command = declarations().no_binary_name(true).mut_args(|setting| {
             let name = name_of(&setting);
             setting.long(name).env(None)
         });
-        let matches = command.try_get_matches_from(arguments).map_err(|error| invalid_value(&error))?;
-        let mut config = Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
+        let matches = command
+            .try_get_matches_from(arguments)
+            .map_err(|error| invalid_value(&error))?;
+        let mut config =
+            Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
         config.validate()?;
         match otel::is_enabled(&lookup) {
             Ok(is_enabled) => config.tracing = is_enabled,
@@ -319,17 +331,36 @@ impl Config {
     /// Whether a first start creates the demo tenant and prints its API keys.
     #[must_use]
     pub fn demo_enabled(&self) -> bool {
-        self.demo.unwrap_or_else(|| demo_by_default(&self.database, io::stdout().is_terminal()))
+        self.demo
+            .unwrap_or_else(|| demo_by_default(&self.database, io::stdout().is_terminal()))
     }
 
     /// Checks the constraints between settings.
     fn validate(&self) -> Result<(), ConfigError> {
         let minimums = [
-            ("ORDERS_KEY_MEMORY", self.key_retention, "ORDERS_REPLAY_WINDOW", self.response_ttl),
-            ("ORDERS_LEASE", self.lease, "1.25 times ORDERS_ERP_TIMEOUT", self.erp_timeout * 5 / 4),
-            ("ORDERS_RETRY_CAP", self.retry.cap, "ORDERS_RETRY_BASE", self.retry.base),
+            (
+                "ORDERS_KEY_MEMORY",
+                self.key_retention,
+                "ORDERS_REPLAY_WINDOW",
+                self.response_ttl,
+            ),
+            (
+                "ORDERS_LEASE",
+                self.lease,
+                "1.25 times ORDERS_ERP_TIMEOUT",
+                self.erp_timeout * 5 / 4,
+            ),
+            (
+                "ORDERS_RETRY_CAP",
+                self.retry.cap,
+                "ORDERS_RETRY_BASE",
+                self.retry.base,
+            ),
         ];
-        match minimums.into_iter().find(|(_, value, _, minimum)| value < minimum) {
+        match minimums
+            .into_iter()
+            .find(|(_, value, _, minimum)| value < minimum)
+        {
             Some((name, _, minimum, _)) => Err(ConfigError::TooShort { name, minimum }),
             None => Ok(()),
         }
@@ -338,7 +369,11 @@ impl Config {
 
 /// The variable names of all settings, in the order of their declaration.
 pub fn names() -> impl Iterator<Item = String> {
-    declarations().get_arguments().map(name_of).collect::<Vec<_>>().into_iter()
+    declarations()
+        .get_arguments()
+        .map(name_of)
+        .collect::<Vec<_>>()
+        .into_iter()
 }
 
 fn declarations() -> Command {
@@ -346,7 +381,11 @@ fn declarations() -> Command {
 }
 
 fn name_of(setting: &Arg) -> String {
-    setting.get_env().expect("every setting names its variable").to_string_lossy().into_owned()
+    setting
+        .get_env()
+        .expect("every setting names its variable")
+        .to_string_lossy()
+        .into_owned()
 }
 
 /// Rewords clap's error, which spans several lines and would show the database password.
@@ -354,7 +393,11 @@ fn invalid_value(error: &clap::Error) -> ConfigError {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     // Formatted as `--NAME <FIELD>`.
     let option = context(ContextKind::InvalidArg);
-    let name = option.trim_start_matches('-').split(' ').next().unwrap_or_default();
+    let name = option
+        .trim_start_matches('-')
+        .split(' ')
+        .next()
+        .unwrap_or_default();
     let expected = error.source().map(ToString::to_string).unwrap_or_default();
     ConfigError::invalid(name, &context(ContextKind::InvalidValue), &expected)
 }
@@ -377,8 +420,8 @@ mod tests {
 
     #[test]
     fn the_demo_is_the_default_only_with_sqlite_on_a_terminal() {
-        let [sqlite, postgres] =
-            ["sqlite://orders.db", "postgres://db/orders"].map(|url| DatabaseUrl::parse(url).unwrap());
+        let [sqlite, postgres] = ["sqlite://orders.db", "postgres://db/orders"]
+            .map(|url| DatabaseUrl::parse(url).unwrap());
         assert!(demo_by_default(&sqlite, true));
         assert!(!demo_by_default(&sqlite, false) && !demo_by_default(&postgres, true));
     }

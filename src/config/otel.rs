@@ -7,8 +7,17 @@ use super::{ConfigError, environment};
 /// Whether traces are exported. Unlike the SDK's default, they are off unless asked for.
 pub(super) fn is_enabled(lookup: impl Fn(&str) -> Option<String>) -> Result<bool, ConfigError> {
     // The specification treats an empty value as unset, and ignores the case of keywords.
-    let get = |name: &'static str| Some((name, lookup(name).filter(|value| !value.is_empty())?.to_lowercase()));
-    let has_endpoint = get("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(get("OTEL_EXPORTER_OTLP_ENDPOINT")).is_some();
+    let get = |name: &'static str| {
+        Some((
+            name,
+            lookup(name)
+                .filter(|value| !value.is_empty())?
+                .to_lowercase(),
+        ))
+    };
+    let has_endpoint = get("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")
+        .or(get("OTEL_EXPORTER_OTLP_ENDPOINT"))
+        .is_some();
     if get("OTEL_SDK_DISABLED").is_some_and(|(_, value)| value == "true") {
         return Ok(false);
     }
@@ -19,9 +28,11 @@ pub(super) fn is_enabled(lookup: impl Fn(&str) -> Option<String>) -> Result<bool
         Some((name, value)) => return Err(ConfigError::invalid(name, &value, "otlp or none")),
     };
     match get("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL").or(get("OTEL_EXPORTER_OTLP_PROTOCOL")) {
-        Some((name, value)) if is_enabled && value != "http/protobuf" => {
-            Err(ConfigError::invalid(name, &value, "http/protobuf, which collectors serve on port 4318"))
-        }
+        Some((name, value)) if is_enabled && value != "http/protobuf" => Err(ConfigError::invalid(
+            name,
+            &value,
+            "http/protobuf, which collectors serve on port 4318",
+        )),
         _ => Ok(is_enabled),
     }
 }
@@ -29,9 +40,17 @@ pub(super) fn is_enabled(lookup: impl Fn(&str) -> Option<String>) -> Result<bool
 /// Adds the `OTEL_*` variables that came from files to the process environment, the only place where
 /// the SDK looks. It goes through `dotenvy`, because this crate forbids the unsafe `set_var`.
 pub(super) fn export(variables: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    let variables = environment::read_secret_files(variables.clone(), |name| name == "OTEL_EXPORTER_OTLP_HEADERS")?;
-    for (name, value) in variables.iter().filter(|(name, _)| name.starts_with("OTEL_")) {
-        let quoted = value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$");
+    let variables = environment::read_secret_files(variables.clone(), |name| {
+        name == "OTEL_EXPORTER_OTLP_HEADERS"
+    })?;
+    for (name, value) in variables
+        .iter()
+        .filter(|(name, _)| name.starts_with("OTEL_"))
+    {
+        let quoted = value
+            .replace('\\', r"\\")
+            .replace('"', "\\\"")
+            .replace('$', r"\$");
         dotenvy::from_read(format!("{name}=\"{quoted}\"").as_bytes())
             .map_err(|_| ConfigError::invalid(name, "***", "a single line of text"))?;
     }

@@ -9,12 +9,18 @@ use std::time::Duration;
 use super::{CorsOrigins, DatabaseUrl, LogFormat, cores};
 
 /// A function that clap accepts as a `value_parser`.
-pub(super) trait Parser<T>: Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static {}
+pub(super) trait Parser<T>:
+    Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static
+{
+}
 
 impl<T, F: Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static> Parser<T> for F {}
 
 /// Also accepts `keyword`, such as `off` or `auto`, as `None`.
-pub(super) fn keyword_or<T>(keyword: &'static str, parse: impl Parser<T>) -> impl Parser<Option<T>> {
+pub(super) fn keyword_or<T>(
+    keyword: &'static str,
+    parse: impl Parser<T>,
+) -> impl Parser<Option<T>> {
     move |text: &str| {
         let value = (text != keyword).then(|| parse(text)).transpose();
         value.map_err(|expected| format!("{expected}, or '{keyword}'"))
@@ -26,16 +32,22 @@ where
     N: FromStr + PartialOrd + Display + Copy + Send + Sync + 'static,
 {
     move |text: &str| {
-        let number = text.parse().ok().filter(|number| (min..=max).contains(number));
+        let number = text
+            .parse()
+            .ok()
+            .filter(|number| (min..=max).contains(number));
         number.ok_or_else(|| format!("an integer from {min} to {max}"))
     }
 }
 
 /// A duration such as `250ms` or `7d`. The unit is required, because a bare number is ambiguous.
 pub(super) fn duration(min: &'static str, max: &'static str) -> impl Parser<Duration> {
-    let [shortest, longest] = [min, max].map(|limit| humantime::parse_duration(limit).expect("a valid limit"));
+    let [shortest, longest] =
+        [min, max].map(|limit| humantime::parse_duration(limit).expect("a valid limit"));
     move |text: &str| {
-        let duration = humantime::parse_duration(text).ok().filter(|value| (shortest..=longest).contains(value));
+        let duration = humantime::parse_duration(text)
+            .ok()
+            .filter(|value| (shortest..=longest).contains(value));
         duration.ok_or_else(|| format!("a duration from {min} to {max}"))
     }
 }
@@ -50,8 +62,13 @@ pub(super) fn boolean(text: &str) -> Result<bool, String> {
 
 /// A hostname is resolved once. IPv4 is preferred, because containers often lack IPv6.
 pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
-    let address = text.to_socket_addrs().ok().and_then(|addresses| addresses.min_by_key(SocketAddr::is_ipv6));
-    address.ok_or_else(|| "an IP address or hostname and a port, such as 0.0.0.0:8080 or localhost:8080".to_owned())
+    let address = text
+        .to_socket_addrs()
+        .ok()
+        .and_then(|addresses| addresses.min_by_key(SocketAddr::is_ipv6));
+    address.ok_or_else(|| {
+        "an IP address or hostname and a port, such as 0.0.0.0:8080 or localhost:8080".to_owned()
+    })
 }
 
 pub(super) fn database_url(text: &str) -> Result<DatabaseUrl, String> {
@@ -65,11 +82,16 @@ pub(super) fn database_url(text: &str) -> Result<DatabaseUrl, String> {
 /// processes on large machines below `max_connections`.
 pub(super) fn pool_size(text: &str) -> Result<u32, String> {
     let size = keyword_or("auto", integer(1_u32, 256))(text)?;
-    Ok(size.unwrap_or_else(|| u32::try_from(2 * cores() + 1).unwrap_or(u32::MAX).clamp(10, 32)))
+    Ok(size.unwrap_or_else(|| {
+        u32::try_from(2 * cores() + 1)
+            .unwrap_or(u32::MAX)
+            .clamp(10, 32)
+    }))
 }
 
 pub(super) fn cors_origins(text: &str) -> Result<CorsOrigins, String> {
-    let expected = "'*' for all, comma-separated origins such as https://shop.example, or '' for none";
+    let expected =
+        "'*' for all, comma-separated origins such as https://shop.example, or '' for none";
     CorsOrigins::parse(text).ok_or_else(|| expected.to_owned())
 }
 
@@ -77,11 +99,16 @@ pub(super) fn cors_origins(text: &str) -> Result<CorsOrigins, String> {
 /// module name, and silence everything else.
 pub(super) fn log_filter(text: &str) -> Result<String, String> {
     let (directives, _regex) = text.split_once('/').unwrap_or((text, ""));
-    let has_level = |directive: &str| directive.contains('=') || directive.trim().parse::<log::LevelFilter>().is_ok();
+    let has_level = |directive: &str| {
+        directive.contains('=') || directive.trim().parse::<log::LevelFilter>().is_ok()
+    };
     if env_filter::Builder::new().try_parse(text).is_ok() && directives.split(',').all(has_level) {
         return Ok(text.to_owned());
     }
-    Err("a level (error, warn, info, debug, trace, off) or a list such as info,order_service=debug".to_owned())
+    Err(
+        "a level (error, warn, info, debug, trace, off) or a list such as info,order_service=debug"
+            .to_owned(),
+    )
 }
 
 pub(super) fn log_format(text: &str) -> Result<LogFormat, String> {

@@ -68,9 +68,12 @@ pub fn create(url: &DatabaseUrl, to: &Path) -> Result<(), BackupError> {
 fn write_snapshot(db: &mut Db, to: &Path) -> Result<(), BackupError> {
     let file = create_private_file(to)?;
     if let Db::Sqlite(conn) = db {
-        diesel::sql_query("VACUUM INTO ?").bind::<Text, _>(to.to_string_lossy().into_owned()).execute(conn)?;
+        diesel::sql_query("VACUUM INTO ?")
+            .bind::<Text, _>(to.to_string_lossy().into_owned())
+            .execute(conn)?;
     }
-    file.sync_all().map_err(|error| BackupError::File(to.to_owned(), error))
+    file.sync_all()
+        .map_err(|error| BackupError::File(to.to_owned(), error))
 }
 
 /// A restore in progress: a verified copy of the backup, staged next to the database. No process
@@ -90,13 +93,25 @@ impl Restore {
     ///
     /// # Errors
     /// Any [`BackupError`]. The database is unchanged.
-    pub fn begin(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Result<Restore, BackupError> {
-        let target = sqlite_path(url, "restore it with pg_restore or psql, then run 'order-service restored'")?;
+    pub fn begin(
+        url: &DatabaseUrl,
+        from: &Path,
+        with_journal: bool,
+    ) -> Result<Restore, BackupError> {
+        let target = sqlite_path(
+            url,
+            "restore it with pg_restore or psql, then run 'order-service restored'",
+        )?;
         sqlite::require_directory(url)?;
         let target = sqlite::resolve_symlinks(target);
         let serving_lock = sqlite::lock_for_serving(&target)?;
         let staged = with_suffix(&target, RESTORING_SUFFIX);
-        let restore = Restore { target, staged, is_swapping: false, _serving_lock: serving_lock };
+        let restore = Restore {
+            target,
+            staged,
+            is_swapping: false,
+            _serving_lock: serving_lock,
+        };
         restore.remove_staged();
         copy_file(from, &restore.staged)?;
         let wal = sqlite::wal_path(from);
@@ -106,7 +121,9 @@ impl Restore {
             }
             copy_file(&wal, &sqlite::wal_path(&restore.staged))?;
         }
-        restore.verify().map_err(|reason| BackupError::Invalid(from.to_owned(), reason))?;
+        restore
+            .verify()
+            .map_err(|reason| BackupError::Invalid(from.to_owned(), reason))?;
         Ok(restore)
     }
 
@@ -124,9 +141,15 @@ impl Restore {
     pub fn finish(mut self, now: Timestamp) -> Result<Option<PathBuf>, BackupError> {
         // SQLite does not report it when the checkpoint at close fails.
         if sqlite::wal_path(&self.staged).exists() {
-            return Err(BackupError::File(self.staged.clone(), io::ErrorKind::StorageFull.into()));
+            return Err(BackupError::File(
+                self.staged.clone(),
+                io::ErrorKind::StorageFull.into(),
+            ));
         }
-        let previous = with_suffix(&self.target, &format!(".before-{}", now.format("%Y%m%dT%H%M%SZ")));
+        let previous = with_suffix(
+            &self.target,
+            &format!(".before-{}", now.format("%Y%m%dT%H%M%SZ")),
+        );
         self.is_swapping = true;
         // The old WAL moves even if its database is lost, or it would corrupt the restored one. The
         // main file moves first, so that a start can detect an interruption.
@@ -141,13 +164,20 @@ impl Restore {
     }
 
     fn verify(&self) -> Result<(), String> {
-        let Ok(Db::Sqlite(mut conn)) = Db::open(&self.url()) else { return Err("SQLite cannot read it".to_owned()) };
-        let check = diesel::dsl::sql::<Text>("PRAGMA quick_check(1)").get_result::<String>(&mut conn);
+        let Ok(Db::Sqlite(mut conn)) = Db::open(&self.url()) else {
+            return Err("SQLite cannot read it".to_owned());
+        };
+        let check =
+            diesel::dsl::sql::<Text>("PRAGMA quick_check(1)").get_result::<String>(&mut conn);
         let check = check.map_err(|error| error.to_string())?;
         if check != "ok" {
             return Err(check);
         }
-        orders::table.count().get_result::<i64>(&mut conn).map(drop).map_err(|error| error.to_string())
+        orders::table
+            .count()
+            .get_result::<i64>(&mut conn)
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
     fn remove_staged(&self) {
@@ -176,12 +206,18 @@ fn sqlite_path<'a>(url: &'a DatabaseUrl, advice: &'static str) -> Result<&'a Pat
 fn copy_file(from: &Path, to: &Path) -> Result<(), BackupError> {
     let mut source = File::open(from).map_err(|error| BackupError::File(from.to_owned(), error))?;
     let copied = io::copy(&mut source, &mut create_private_file(to)?);
-    copied.map(drop).map_err(|error| BackupError::Copy(from.to_owned(), to.to_owned(), error))
+    copied
+        .map(drop)
+        .map_err(|error| BackupError::Copy(from.to_owned(), to.to_owned(), error))
 }
 
 /// Creates a file that only its owner can read, since it will hold customer data.
 fn create_private_file(path: &Path) -> Result<File, BackupError> {
-    let file = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path);
     file.map_err(|error| BackupError::File(path.to_owned(), error))
 }
 
@@ -208,8 +244,14 @@ mod tests {
         let url = DatabaseUrl::Sqlite(link.clone());
         crate::db::migrate(&url).unwrap();
         create(&url, &backup).unwrap();
-        let previous = Restore::begin(&url, &backup, false).unwrap().finish(Timestamp::default()).unwrap();
-        assert_eq!(previous, Some(directory.path().join("orders.db.before-19700101T000000Z")));
+        let previous = Restore::begin(&url, &backup, false)
+            .unwrap()
+            .finish(Timestamp::default())
+            .unwrap();
+        assert_eq!(
+            previous,
+            Some(directory.path().join("orders.db.before-19700101T000000Z"))
+        );
         assert!(link.is_symlink() && link.exists());
     }
 }

@@ -52,9 +52,15 @@ pub(super) fn is_distributed(conn: &mut PgConnection) -> QueryResult<bool> {
 pub(super) fn distribute(conn: &mut PgConnection) -> QueryResult<()> {
     while let Some(Table { name }) = tables(conn, NEXT_TO_DISTRIBUTE)?.pop() {
         let statement = match name.as_str() {
-            name if REFERENCE_TABLES.contains(&name) => "SELECT create_reference_table($1::regclass)",
-            "orders" => "SELECT create_distributed_table($1::regclass, 'tenant_id', colocate_with => 'none')",
-            _ => "SELECT create_distributed_table($1::regclass, 'tenant_id', colocate_with => 'orders')",
+            name if REFERENCE_TABLES.contains(&name) => {
+                "SELECT create_reference_table($1::regclass)"
+            }
+            "orders" => {
+                "SELECT create_distributed_table($1::regclass, 'tenant_id', colocate_with => 'none')"
+            }
+            _ => {
+                "SELECT create_distributed_table($1::regclass, 'tenant_id', colocate_with => 'orders')"
+            }
         };
         sql_query(statement).bind::<Text, _>(name).execute(conn)?;
     }

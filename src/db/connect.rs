@@ -25,7 +25,10 @@ const DEFAULT_PARAMETERS: [(&str, &str); 7] = [
     ("tcp_user_timeout", "8000"),
     ("target_session_attrs", "read-write"),
     // Versions before 0.3 have no number here, which is how a migration recognises them.
-    ("application_name", concat!("order-service/", env!("CARGO_PKG_VERSION"))),
+    (
+        "application_name",
+        concat!("order-service/", env!("CARGO_PKG_VERSION")),
+    ),
 ];
 
 /// Server settings for every session.
@@ -79,9 +82,9 @@ impl Db {
     /// If the database does not exist or cannot be reached.
     pub fn open(url: &DatabaseUrl) -> Result<Db, OpenError> {
         match url {
-            DatabaseUrl::Sqlite(path) if !path.exists() => {
-                Err(OpenError::NoFile(std::path::absolute(path).unwrap_or_else(|_| path.clone())))
-            }
+            DatabaseUrl::Sqlite(path) if !path.exists() => Err(OpenError::NoFile(
+                std::path::absolute(path).unwrap_or_else(|_| path.clone()),
+            )),
             _ => Db::open_or_create(url),
         }
     }
@@ -118,11 +121,15 @@ impl Db {
 
 /// Runs `work` on its own thread, and abandons that thread after [`SETUP_TIMEOUT`]. Otherwise a
 /// server that freezes right after login would block a start, or one of r2d2's threads, forever.
-pub(super) fn with_setup_timeout<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> ConnectionResult<T> {
+pub(super) fn with_setup_timeout<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> ConnectionResult<T> {
     let (sender, receiver) = mpsc::channel();
     thread::Builder::new()
         .spawn(move || drop(sender.send(work())))
-        .map_err(|error| ConnectionError::BadConnection(format!("cannot start a thread: {error}")))?;
+        .map_err(|error| {
+            ConnectionError::BadConnection(format!("cannot start a thread: {error}"))
+        })?;
     receiver
         .recv_timeout(SETUP_TIMEOUT)
         .map_err(|_| ConnectionError::BadConnection("the server does not respond".to_owned()))
@@ -133,7 +140,9 @@ fn connect_to_postgres(url: &str) -> ConnectionResult<Db> {
     let rejected = |reason: &str| Err(ConnectionError::BadConnection(reason.to_owned()));
 
     let mut conn = establish_read_write(url)?;
-    let server: ServerInfo = diesel::sql_query(SERVER_INFO).get_result(&mut conn).map_err(setup_failed)?;
+    let server: ServerInfo = diesel::sql_query(SERVER_INFO)
+        .get_result(&mut conn)
+        .map_err(setup_failed)?;
     if server.encoding != "UTF8" {
         return rejected(&format!(
             "the database encoding is {}, not UTF8; run CREATE DATABASE ... ENCODING 'UTF8' TEMPLATE template0, \
@@ -148,7 +157,9 @@ fn connect_to_postgres(url: &str) -> ConnectionResult<Db> {
 
     let mut postgres = Postgres::new(conn, server.is_behind_pooler);
     if !postgres.is_writable().map_err(setup_failed)? {
-        return rejected("the server is read-only, or `search_path` names no schema that this user can access");
+        return rejected(
+            "the server is read-only, or `search_path` names no schema that this user can access",
+        );
     }
     postgres.timeline = timeline::observe(postgres.connection());
     if postgres.timeline.is_some_and(Timeline::is_superseded) {
@@ -172,7 +183,9 @@ fn establish_read_write(url: &str) -> ConnectionResult<PgConnection> {
     establish(url).or_else(|error| {
         // libpq reports one line per host.
         let message = error.to_string();
-        if message.lines().count() == 1 && (message.contains("read-only") || message.contains("standby")) {
+        if message.lines().count() == 1
+            && (message.contains("read-only") || message.contains("standby"))
+        {
             establish(&format!("{url}&target_session_attrs=any"))
         } else {
             Err(error)
@@ -187,7 +200,9 @@ fn establish(url: &str) -> ConnectionResult<PgConnection> {
     openssl_sys::init();
     match PgConnection::establish(&with_session_settings(url)) {
         // PgBouncer: "unsupported startup parameter: options".
-        Err(ConnectionError::BadConnection(message)) if message.contains("options") => PgConnection::establish(url),
+        Err(ConnectionError::BadConnection(message)) if message.contains("options") => {
+            PgConnection::establish(url)
+        }
         result => result,
     }
 }
@@ -196,12 +211,16 @@ fn with_default_parameters(url: &str) -> String {
     DEFAULT_PARAMETERS
         .iter()
         .filter(|(name, _)| !url.contains(&format!("{name}=")))
-        .fold(url.to_owned(), |url, (name, value)| with_parameter(&url, name, value))
+        .fold(url.to_owned(), |url, (name, value)| {
+            with_parameter(&url, name, value)
+        })
 }
 
 /// Adds [`SESSION_SETTINGS`] in front of the URL's own options, so that those take precedence.
 fn with_session_settings(url: &str) -> String {
-    let options = SESSION_SETTINGS.map(|setting| format!("-c {setting}")).join(" ");
+    let options = SESSION_SETTINGS
+        .map(|setting| format!("-c {setting}"))
+        .join(" ");
     let options = utf8_percent_encode(&options, NON_ALPHANUMERIC).to_string();
     for prefix in ["?options=", "&options="] {
         if url.contains(prefix) {
@@ -227,7 +246,10 @@ mod tests {
             "target_session_attrs=read-write&application_name=order-service/",
             env!("CARGO_PKG_VERSION")
         );
-        assert_eq!(with_default_parameters("postgres://h/d"), format!("postgres://h/d?connect_timeout=3&{others}"));
+        assert_eq!(
+            with_default_parameters("postgres://h/d"),
+            format!("postgres://h/d?connect_timeout=3&{others}")
+        );
         assert_eq!(
             with_default_parameters("postgres://h/d?connect_timeout=9"),
             format!("postgres://h/d?connect_timeout=9&{others}")
@@ -236,9 +258,18 @@ mod tests {
 
     #[test]
     fn options_of_the_url_override_the_session_settings() {
-        assert!(with_session_settings("postgres://h/d").starts_with("postgres://h/d?options=%2Dc%20idle"));
+        assert!(
+            with_session_settings("postgres://h/d")
+                .starts_with("postgres://h/d?options=%2Dc%20idle")
+        );
         let url = with_session_settings("postgres://h/d?a=b&options=-csearch_path%3Dshop");
-        assert!(url.starts_with("postgres://h/d?a=b&options=%2Dc%20idle"), "{url}");
-        assert!(url.ends_with("session%3Don%20-csearch_path%3Dshop"), "{url}");
+        assert!(
+            url.starts_with("postgres://h/d?a=b&options=%2Dc%20idle"),
+            "{url}"
+        );
+        assert!(
+            url.ends_with("session%3Don%20-csearch_path%3Dshop"),
+            "{url}"
+        );
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager, TransactionManagerStatus};
+use diesel::connection::{
+    AnsiTransactionManager, SimpleConnection, TransactionManager, TransactionManagerStatus,
+};
 use diesel::pg::Pg;
 use diesel::prelude::*;
 use diesel::query_builder::{InsertStatement, QueryFragment, QueryId};
@@ -15,7 +17,10 @@ use super::{Clock, DbError, Postgres, Timestamp};
 pub const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// A database connection.
-#[allow(missing_debug_implementations, reason = "Diesel connections have no Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "Diesel connections have no Debug"
+)]
 pub enum Db {
     /// A PostgreSQL server.
     Postgres(Postgres),
@@ -74,7 +79,9 @@ macro_rules! load_skip_locked {
     ($db:expr, $query:expr) => {
         match $db {
             $crate::db::Db::Postgres(postgres) | $crate::db::Db::Citus(postgres) => {
-                ::diesel::QueryDsl::for_update($query).skip_locked().load(postgres.connection())
+                ::diesel::QueryDsl::for_update($query)
+                    .skip_locked()
+                    .load(postgres.connection())
             }
             $crate::db::Db::Sqlite(conn) => $query.load(conn),
         }
@@ -112,13 +119,20 @@ impl Db {
     }
 
     /// Runs `work` in a read-only transaction that sees one consistent snapshot.
-    pub fn snapshot<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
+    pub fn snapshot<T>(
+        &mut self,
+        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
         match self {
-            Db::Postgres(postgres) | Db::Citus(postgres) => AnsiTransactionManager::begin_transaction_sql(
-                postgres.connection(),
-                "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY",
-            ),
-            Db::Sqlite(conn) => AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN DEFERRED"),
+            Db::Postgres(postgres) | Db::Citus(postgres) => {
+                AnsiTransactionManager::begin_transaction_sql(
+                    postgres.connection(),
+                    "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY",
+                )
+            }
+            Db::Sqlite(conn) => {
+                AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN DEFERRED")
+            }
         }?;
         self.run_and_commit(work)
     }
@@ -137,7 +151,8 @@ impl Db {
         T: Table + QueryId + Send + 'static,
         T::FromClause: Send,
         R: Insertable<T>,
-        InsertStatement<T, R::Values>: QueryFragment<Pg> + QueryId + ExecuteDsl<SqliteConnection> + Send + 'static,
+        InsertStatement<T, R::Values>:
+            QueryFragment<Pg> + QueryId + ExecuteDsl<SqliteConnection> + Send + 'static,
     {
         let insert = diesel::insert_into(table).values(row);
         match self {
@@ -158,7 +173,10 @@ impl Db {
     pub fn wait_for_locks(&mut self, lock_wait: Duration) -> Result<(), DbError> {
         // On SQLite the transaction already holds the only write lock.
         if let Some(postgres) = self.as_postgres() {
-            postgres.connection().batch_execute(&format!("SET LOCAL lock_timeout = {}", lock_wait.as_millis()))?;
+            postgres.connection().batch_execute(&format!(
+                "SET LOCAL lock_timeout = {}",
+                lock_wait.as_millis()
+            ))?;
         }
         Ok(())
     }
@@ -174,7 +192,10 @@ impl Db {
     pub fn clock(&self, offset: Duration) -> String {
         match self {
             Db::Postgres(_) | Db::Citus(_) => {
-                format!("(CURRENT_TIMESTAMP AT TIME ZONE 'UTC' + INTERVAL '{} milliseconds')", offset.as_millis())
+                format!(
+                    "(CURRENT_TIMESTAMP AT TIME ZONE 'UTC' + INTERVAL '{} milliseconds')",
+                    offset.as_millis()
+                )
             }
             Db::Sqlite(_) => {
                 let seconds = offset.as_secs();
@@ -206,23 +227,35 @@ impl Db {
         let lock_wait = lock_wait + Duration::from_millis(1);
         match self {
             Db::Postgres(postgres) => {
-                let in_one_round_trip = format!("{BEGIN}; SET LOCAL lock_timeout = {}", lock_wait.as_millis());
-                AnsiTransactionManager::begin_transaction_sql(postgres.connection(), &in_one_round_trip)?;
+                let in_one_round_trip = format!(
+                    "{BEGIN}; SET LOCAL lock_timeout = {}",
+                    lock_wait.as_millis()
+                );
+                AnsiTransactionManager::begin_transaction_sql(
+                    postgres.connection(),
+                    &in_one_round_trip,
+                )?;
             }
             // Citus forwards the whole text of a SET to its workers, including a BEGIN before it.
             Db::Citus(postgres) => {
                 AnsiTransactionManager::begin_transaction_sql(postgres.connection(), BEGIN)?;
                 self.wait_for_locks(lock_wait)?;
             }
-            Db::Sqlite(conn) => AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN IMMEDIATE")?,
+            Db::Sqlite(conn) => {
+                AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN IMMEDIATE")?
+            }
         }
         Ok(())
     }
 
-    fn run_and_commit<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
+    fn run_and_commit<T>(
+        &mut self,
+        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
         match self.run_and_flush(work) {
             Ok(value) => {
-                on_db!(self, conn => AnsiTransactionManager::commit_transaction(conn)).map_err(DbError::at_commit)?;
+                on_db!(self, conn => AnsiTransactionManager::commit_transaction(conn))
+                    .map_err(DbError::at_commit)?;
                 Ok(value)
             }
             Err(error) => {
@@ -234,7 +267,10 @@ impl Db {
 
     /// The error of a buffered insert takes precedence over that of `work`, because statements
     /// after it only report an aborted transaction.
-    fn run_and_flush<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
+    fn run_and_flush<T>(
+        &mut self,
+        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
         let result = work(self);
         if let Some(postgres) = self.as_postgres() {
             if result.is_err() {
@@ -248,7 +284,8 @@ impl Db {
     /// A failure is only logged, so that the caller reports the original error. The pool closes a
     /// connection that is still in a transaction, and the database then rolls back.
     fn rollback(&mut self) {
-        if let Err(error) = on_db!(self, conn => AnsiTransactionManager::rollback_transaction(conn)) {
+        if let Err(error) = on_db!(self, conn => AnsiTransactionManager::rollback_transaction(conn))
+        {
             log::warn!(error:% = error; "ROLLBACK failed; closing the connection");
         }
     }

@@ -17,7 +17,11 @@ impl Cursor {
     /// Encodes the cursor as an opaque, URL-safe string.
     #[must_use]
     pub fn encode(&self) -> String {
-        hex::encode(format!("{} {}", self.created_at.and_utc().timestamp_micros(), self.id))
+        hex::encode(format!(
+            "{} {}",
+            self.created_at.and_utc().timestamp_micros(),
+            self.id
+        ))
     }
 
     /// Decodes the output of [`Cursor::encode`]. Returns `None` for anything else, including times
@@ -27,13 +31,21 @@ impl Cursor {
         let text = String::from_utf8(hex::decode(text).ok()?).ok()?;
         let (micros, id) = text.split_once(' ')?;
         let created_at = DateTime::from_timestamp_micros(micros.parse().ok()?)?.naive_utc();
-        let is_valid = (1970..=9999).contains(&created_at.year()) && id.bytes().all(|byte| byte.is_ascii_graphic());
-        is_valid.then(|| Cursor { created_at, id: id.to_owned() })
+        let is_valid = (1970..=9999).contains(&created_at.year())
+            && id.bytes().all(|byte| byte.is_ascii_graphic());
+        is_valid.then(|| Cursor {
+            created_at,
+            id: id.to_owned(),
+        })
     }
 
     /// Truncates `entries`, which were loaded with `limit + 1`, to `limit`. Returns the cursor of
     /// the next page if there is one.
-    pub fn cut<T>(entries: &mut Vec<T>, limit: i64, cursor: impl Fn(&T) -> Cursor) -> Option<Cursor> {
+    pub fn cut<T>(
+        entries: &mut Vec<T>,
+        limit: i64,
+        cursor: impl Fn(&T) -> Cursor,
+    ) -> Option<Cursor> {
         let limit = usize::try_from(limit).unwrap_or_default();
         let more = entries.len() > limit;
         entries.truncate(limit);
@@ -49,7 +61,9 @@ impl Cursor {
 macro_rules! after_cursor {
     ($rows:ident, $cursor:expr, ($created_at:expr, $id:expr)) => {
         if let Some($crate::db::Cursor { created_at, id }) = $cursor {
-            $rows = $rows.filter($created_at.le(created_at)).filter($created_at.lt(created_at).or($id.lt(id)));
+            $rows = $rows
+                .filter($created_at.le(created_at))
+                .filter($created_at.lt(created_at).or($id.lt(id)));
         }
     };
 }
@@ -60,7 +74,9 @@ macro_rules! after_cursor {
 macro_rules! up_to_cursor {
     ($rows:ident, $cursor:expr, ($created_at:expr, $id:expr)) => {
         if let Some($crate::db::Cursor { created_at, id }) = $cursor {
-            $rows = $rows.filter($created_at.ge(created_at)).filter($created_at.gt(created_at).or($id.ge(id)));
+            $rows = $rows
+                .filter($created_at.ge(created_at))
+                .filter($created_at.gt(created_at).or($id.ge(id)));
         }
     };
 }
@@ -72,7 +88,9 @@ mod tests {
     #[test]
     fn a_cursor_round_trips() {
         let cursor = Cursor {
-            created_at: DateTime::from_timestamp_micros(1_700_000_000_123_456).unwrap().naive_utc(),
+            created_at: DateTime::from_timestamp_micros(1_700_000_000_123_456)
+                .unwrap()
+                .naive_utc(),
             id: "ord_1".to_owned(),
         };
         assert_eq!(Cursor::decode(&cursor.encode()), Some(cursor));
@@ -80,9 +98,14 @@ mod tests {
 
     #[test]
     fn a_forged_cursor_is_rejected() {
-        for text in
-            ["1700000000000000 a\0b", "-220000000000000000 x", "9223372036854775807 x", "x y", "1700000000000000", ""]
-        {
+        for text in [
+            "1700000000000000 a\0b",
+            "-220000000000000000 x",
+            "9223372036854775807 x",
+            "x y",
+            "1700000000000000",
+            "",
+        ] {
             assert_eq!(Cursor::decode(&hex::encode(text)), None, "{text:?}");
         }
         assert_eq!(Cursor::decode("zz"), None);

@@ -54,7 +54,9 @@ pub enum DbError {
 impl From<DieselError> for DbError {
     fn from(error: DieselError) -> DbError {
         match error {
-            DieselError::DatabaseError(DatabaseErrorKind::SerializationFailure, _) => DbError::Serialization(error),
+            DieselError::DatabaseError(DatabaseErrorKind::SerializationFailure, _) => {
+                DbError::Serialization(error)
+            }
             DieselError::DatabaseError(DatabaseErrorKind::UniqueViolation, _) => {
                 DbError::AlreadyExists(error.to_string())
             }
@@ -90,9 +92,13 @@ impl DbError {
             return matches!(self, DbError::DiskFull);
         };
         let message = error.to_string();
-        ["could not extend file", "database or disk is full", "disk I/O error"]
-            .iter()
-            .any(|full| message.starts_with(full))
+        [
+            "could not extend file",
+            "database or disk is full",
+            "disk I/O error",
+        ]
+        .iter()
+        .any(|full| message.starts_with(full))
     }
 
     /// Logs the error under the request's `trace_id`, and returns the problem for the client, which
@@ -102,19 +108,25 @@ impl DbError {
         log::error!(target: ERROR_LOG, trace_id, error:% = self; "database error");
         let unavailable = |detail| Problem::unavailable(detail, RETRY_AFTER_SECONDS);
         match self {
-            DbError::Busy => unavailable("Too many requests are waiting for the database. Nothing happened."),
+            DbError::Busy => {
+                unavailable("Too many requests are waiting for the database. Nothing happened.")
+            }
             DbError::ClaimHeld
             | DbError::ClaimStale
             | DbError::Unreachable(_)
             | DbError::DiskFull
-            | DbError::Database(_) => unavailable("The database cannot be used right now. Nothing happened."),
-            DbError::Serialization(_) => unavailable("Concurrent requests changed the same rows. Nothing happened."),
-            DbError::CommitUnknown(_) => {
-                unavailable("The database failed during commit, so the outcome is not known. Retry with the same key.")
+            | DbError::Database(_) => {
+                unavailable("The database cannot be used right now. Nothing happened.")
             }
-            DbError::NoResponse => {
-                unavailable("The database is not responding, so the outcome is not known. Retry with the same key.")
+            DbError::Serialization(_) => {
+                unavailable("Concurrent requests changed the same rows. Nothing happened.")
             }
+            DbError::CommitUnknown(_) => unavailable(
+                "The database failed during commit, so the outcome is not known. Retry with the same key.",
+            ),
+            DbError::NoResponse => unavailable(
+                "The database is not responding, so the outcome is not known. Retry with the same key.",
+            ),
             DbError::AlreadyExists(_) | DbError::Bug(_) => {
                 Problem::new(Code::InternalError, "An unexpected error occurred.")
             }
@@ -129,7 +141,9 @@ pub enum OpenError {
     #[error("DATABASE_URL: the directory {0:?} does not exist; create it, or name another path")]
     NoDirectory(PathBuf),
     /// The SQLite file does not exist.
-    #[error("DATABASE_URL: there is no database {0:?}; check the path, or create it with 'order-service migrate'")]
+    #[error(
+        "DATABASE_URL: there is no database {0:?}; check the path, or create it with 'order-service migrate'"
+    )]
     NoFile(PathBuf),
     /// The SQLite file is missing, but its WAL is still there.
     #[error(
@@ -140,13 +154,17 @@ pub enum OpenError {
     #[error("DATABASE_URL: a restore of {0:?} was interrupted; run 'order-service restore' again")]
     IncompleteRestore(PathBuf),
     /// Another process serves this SQLite file.
-    #[error("DATABASE_URL: another process serves {0:?}; SQLite allows one serving process, PostgreSQL any number")]
+    #[error(
+        "DATABASE_URL: another process serves {0:?}; SQLite allows one serving process, PostgreSQL any number"
+    )]
     AlreadyServed(PathBuf),
     /// The lock file next to the SQLite file cannot be created or locked.
     #[error("DATABASE_URL: cannot lock {0:?}: {1}")]
     Lock(PathBuf, io::Error),
     /// The SQLite file is write-protected.
-    #[error("DATABASE_URL: {0:?} can only be read; give this user write access to it and its -wal and -shm files")]
+    #[error(
+        "DATABASE_URL: {0:?} can only be read; give this user write access to it and its -wal and -shm files"
+    )]
     ReadOnly(PathBuf),
     /// Connecting failed.
     #[error("DATABASE_URL: cannot connect: {0}")]
@@ -167,11 +185,17 @@ mod tests {
     #[test]
     fn an_exceeded_quota_counts_as_a_full_disk() {
         let is_full = |message: &str| {
-            DbError::Database(Error::DatabaseError(DatabaseErrorKind::Unknown, Box::new(message.to_owned())))
-                .is_disk_full()
+            DbError::Database(Error::DatabaseError(
+                DatabaseErrorKind::Unknown,
+                Box::new(message.to_owned()),
+            ))
+            .is_disk_full()
         };
-        let messages =
-            ["disk I/O error", "could not extend file \"base/1/2\": Disk quota exceeded", "no such table: orders"];
+        let messages = [
+            "disk I/O error",
+            "could not extend file \"base/1/2\": Disk quota exceeded",
+            "no such table: orders",
+        ];
         assert_eq!(messages.map(is_full), [true, true, false]);
     }
 }

@@ -48,7 +48,9 @@ pub enum MigrateError {
     )]
     IncompleteRestore,
     /// Migrations are pending, and this process must not apply them.
-    #[error("the database has pending migrations and ORDERS_MIGRATE is off; run 'order-service migrate'")]
+    #[error(
+        "the database has pending migrations and ORDERS_MIGRATE is off; run 'order-service migrate'"
+    )]
     Pending,
     /// A migration failed.
     #[error("migration failed: {0}")]
@@ -73,8 +75,10 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     let mut db = Db::open_or_create(url)?;
     // Only a real migration may take unlimited time. A start that hangs on a frozen server must
     // fail, so that the next start can find the new primary.
-    let checked = with_setup_timeout(move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
-    let (mut db, is_up_to_date) = checked.map_err(|error| OpenError::Connect(error.to_string()))??;
+    let checked =
+        with_setup_timeout(move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
+    let (mut db, is_up_to_date) =
+        checked.map_err(|error| OpenError::Connect(error.to_string()))??;
     if is_up_to_date {
         return Ok(Vec::new());
     }
@@ -88,9 +92,9 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
             }
             Ok(applied)
         }
-        Db::Sqlite(conn) => {
-            conn.immediate_transaction::<_, MigrateError, _>(|conn| versions(conn.run_pending_migrations(SQLITE)))
-        }
+        Db::Sqlite(conn) => conn.immediate_transaction::<_, MigrateError, _>(|conn| {
+            versions(conn.run_pending_migrations(SQLITE))
+        }),
     }
 }
 
@@ -109,8 +113,11 @@ pub fn migrate_unless_served(url: &DatabaseUrl) -> Result<Vec<String>, MigrateEr
 
 /// Whether a SQLite file has the schema of an older version. Errors are left to [`migrate`].
 fn needs_upgrade(url: &DatabaseUrl) -> bool {
-    let Ok(Db::Sqlite(mut conn)) = Db::open(url) else { return false };
-    conn.applied_migrations().is_ok_and(|applied| !applied.is_empty())
+    let Ok(Db::Sqlite(mut conn)) = Db::open(url) else {
+        return false;
+    };
+    conn.applied_migrations()
+        .is_ok_and(|applied| !applied.is_empty())
         && conn.has_pending_migration(SQLITE).unwrap_or(false)
 }
 
@@ -151,9 +158,15 @@ pub fn migration_status(url: &DatabaseUrl) -> Result<Vec<MigrationStatus>, Migra
 pub fn require_migrated(url: &DatabaseUrl) -> Result<(), MigrateError> {
     let mut db = Db::open(url)?;
     let check = move || {
-        let is_applied = status(&mut db)?.iter().all(|migration| migration.is_applied);
+        let is_applied = status(&mut db)?
+            .iter()
+            .all(|migration| migration.is_applied);
         let is_ready = is_applied && (matches!(db, Db::Sqlite(_)) || is_up_to_date(&mut db)?);
-        if is_ready { Ok(()) } else { Err(MigrateError::Pending) }
+        if is_ready {
+            Ok(())
+        } else {
+            Err(MigrateError::Pending)
+        }
     };
     with_setup_timeout(check).map_err(|error| OpenError::Connect(error.to_string()))?
 }
@@ -164,20 +177,31 @@ fn status(db: &mut Db) -> QueryResult<Vec<MigrationStatus>> {
     match db {
         Db::Postgres(postgres) | Db::Citus(postgres) => {
             let conn = postgres.connection();
-            let applied = if has_migrations_table(conn)? { sql::<Text>(VERSIONS).load(conn)? } else { Vec::new() };
+            let applied = if has_migrations_table(conn)? {
+                sql::<Text>(VERSIONS).load(conn)?
+            } else {
+                Vec::new()
+            };
             Ok(compare::<Pg>(&POSTGRES, &applied))
         }
         Db::Sqlite(conn) => {
-            let exists = sql::<Bool>("EXISTS (SELECT 1 FROM sqlite_master WHERE name = '__diesel_schema_migrations')");
+            let exists = sql::<Bool>(
+                "EXISTS (SELECT 1 FROM sqlite_master WHERE name = '__diesel_schema_migrations')",
+            );
             let exists = diesel::select(exists).get_result(conn)?;
-            let applied = if exists { sql::<Text>(VERSIONS).load(conn)? } else { Vec::new() };
+            let applied = if exists {
+                sql::<Text>(VERSIONS).load(conn)?
+            } else {
+                Vec::new()
+            };
             Ok(compare::<Sqlite>(&SQLITE, &applied))
         }
     }
 }
 
 fn compare<B: Backend>(embedded: &EmbeddedMigrations, applied: &[String]) -> Vec<MigrationStatus> {
-    let known = MigrationSource::<B>::migrations(embedded).expect("embedded migrations are always readable");
+    let known = MigrationSource::<B>::migrations(embedded)
+        .expect("embedded migrations are always readable");
     let mut all: Vec<MigrationStatus> = known
         .iter()
         .map(|migration| MigrationStatus {
@@ -190,14 +214,21 @@ fn compare<B: Backend>(embedded: &EmbeddedMigrations, applied: &[String]) -> Vec
 }
 
 fn has_migrations_table(conn: &mut PgConnection) -> QueryResult<bool> {
-    diesel::select(sql::<Bool>("to_regclass('__diesel_schema_migrations') IS NOT NULL")).get_result(conn)
+    diesel::select(sql::<Bool>(
+        "to_regclass('__diesel_schema_migrations') IS NOT NULL",
+    ))
+    .get_result(conn)
 }
 
 /// Whether this build has migrations that the database lacks.
 pub fn migrations_pending(db: &mut Db) -> Result<bool, DbError> {
     match db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => Ok(applied_flags(postgres.connection())?.contains(&false)),
-        Db::Sqlite(conn) => conn.has_pending_migration(SQLITE).map_err(|error| DbError::Bug(error.to_string())),
+        Db::Postgres(postgres) | Db::Citus(postgres) => {
+            Ok(applied_flags(postgres.connection())?.contains(&false))
+        }
+        Db::Sqlite(conn) => conn
+            .has_pending_migration(SQLITE)
+            .map_err(|error| DbError::Bug(error.to_string())),
     }
 }
 
@@ -205,11 +236,15 @@ pub fn migrations_pending(db: &mut Db) -> Result<bool, DbError> {
 /// `false` on SQLite, where the migration transaction does the check.
 fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
     let is_citus = matches!(db, Db::Citus(_));
-    let Some(postgres) = db.as_postgres() else { return Ok(false) };
+    let Some(postgres) = db.as_postgres() else {
+        return Ok(false);
+    };
     let conn = postgres.connection();
     create_migrations_table(conn)?;
     let applied = applied_flags(conn)?;
-    if applied.contains(&true) && !diesel::select(sql::<Bool>(HAS_CONSTRAINTS)).get_result::<bool>(conn)? {
+    if applied.contains(&true)
+        && !diesel::select(sql::<Bool>(HAS_CONSTRAINTS)).get_result::<bool>(conn)?
+    {
         return Err(MigrateError::IncompleteRestore);
     }
     Ok(!applied.contains(&false) && (!is_citus || citus::is_distributed(conn)?))
@@ -233,8 +268,11 @@ const OLD_SESSIONS: &str = "(SELECT string_agg(DISTINCT coalesce(host(client_add
 
 /// On SQLite, the lock of the serving process has this effect.
 fn reject_old_sessions(conn: &mut PgConnection) -> Result<(), MigrateError> {
-    let addresses: Option<String> = diesel::select(sql::<Nullable<Text>>(OLD_SESSIONS)).get_result(conn)?;
-    addresses.map_or(Ok(()), |addresses| Err(MigrateError::OldVersionRunning(addresses)))
+    let addresses: Option<String> =
+        diesel::select(sql::<Nullable<Text>>(OLD_SESSIONS)).get_result(conn)?;
+    addresses.map_or(Ok(()), |addresses| {
+        Err(MigrateError::OldVersionRunning(addresses))
+    })
 }
 
 fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
@@ -246,7 +284,9 @@ fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError
         versions(conn.run_pending_migrations(POSTGRES))
     });
     match applied {
-        Err(MigrateError::Failed(message)) if message.contains("lock timeout") => Err(MigrateError::TableInUse),
+        Err(MigrateError::Failed(message)) if message.contains("lock timeout") => {
+            Err(MigrateError::TableInUse)
+        }
         applied => applied,
     }
 }
@@ -310,10 +350,15 @@ fn create_migrations_table(conn: &mut PgConnection) -> Result<(), MigrateError> 
 fn applied_flags(conn: &mut PgConnection) -> QueryResult<Vec<bool>> {
     let applied = sql::<Array<Text>>("ARRAY(SELECT version::text FROM __diesel_schema_migrations)");
     let applied: Vec<String> = diesel::select(applied).get_result(conn)?;
-    Ok(compare::<Pg>(&POSTGRES, &applied).iter().map(|migration| migration.is_applied).collect())
+    Ok(compare::<Pg>(&POSTGRES, &applied)
+        .iter()
+        .map(|migration| migration.is_applied)
+        .collect())
 }
 
-fn versions(result: diesel::migration::Result<Vec<MigrationVersion<'_>>>) -> Result<Vec<String>, MigrateError> {
+fn versions(
+    result: diesel::migration::Result<Vec<MigrationVersion<'_>>>,
+) -> Result<Vec<String>, MigrateError> {
     match result {
         Ok(versions) => Ok(versions.iter().map(ToString::to_string).collect()),
         Err(error) => Err(MigrateError::Failed(error.to_string())),

@@ -30,8 +30,8 @@ pub use connection::{Db, LOCK_WAIT};
 pub use cursor::Cursor;
 pub use error::{DbError, ERROR_LOG, OpenError};
 pub use migrate::{
-    MigrateError, MigrationStatus, migrate, migrate_unless_served, migration_status, migrations_pending,
-    require_migrated, revert,
+    MigrateError, MigrationStatus, migrate, migrate_unless_served, migration_status,
+    migrations_pending, require_migrated, revert,
 };
 pub use model::time::{Timestamp, from_rfc3339, rfc3339};
 pub use pool::{Pool, Usage};

@@ -19,7 +19,10 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A bounded set of connections to one database. Clones share the connections.
 #[derive(Clone)]
-#[allow(missing_debug_implementations, reason = "Diesel connections have no Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "Diesel connections have no Debug"
+)]
 pub struct Pool {
     current: Arc<RwLock<Arc<Generation>>>,
     url: DatabaseUrl,
@@ -75,12 +78,18 @@ impl Pool {
 
     /// Creates another pool on the same database, with `size` connections of its own.
     pub(super) fn sibling(&self, size: u32) -> Pool {
-        Pool { current: Arc::new(RwLock::new(Generation::new(0, &self.url, size))), ..self.clone() }
+        Pool {
+            current: Arc::new(RwLock::new(Generation::new(0, &self.url, size))),
+            ..self.clone()
+        }
     }
 
     /// Rejects work while the disk has no more space than a checkpoint of `wal` needs.
     pub(super) fn reserving_space_for(self, wal: PathBuf) -> Pool {
-        Pool { wal: Some(wal.into()), ..self }
+        Pool {
+            wal: Some(wal.into()),
+            ..self
+        }
     }
 
     /// Runs `work` with a connection on a blocking thread. Callers are served in FIFO order.
@@ -122,7 +131,10 @@ impl Pool {
             Ok(_) = abandoned.wait_for(|abandoned| *abandoned) => Err(DbError::NoResponse),
         };
         if result.as_ref().is_err_and(DbError::is_disk_full) {
-            *self.disk_full_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            *self
+                .disk_full_at
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
         result
     }
@@ -145,7 +157,10 @@ impl Pool {
     /// Whether work on this database has failed on a full disk during the last `within`.
     #[must_use]
     pub fn met_full_disk(&self, within: Duration) -> bool {
-        let failed_at = *self.disk_full_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed_at = *self
+            .disk_full_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         failed_at.is_some_and(|at| at.elapsed() < within)
     }
 
@@ -154,14 +169,22 @@ impl Pool {
     pub fn usage(&self) -> Usage {
         let connections = &self.current().connections;
         let state = connections.state();
-        Usage { max: connections.max_size(), open: state.connections, idle: state.idle_connections }
+        Usage {
+            max: connections.max_size(),
+            open: state.connections,
+            idle: state.idle_connections,
+        }
     }
 
     /// Abandons all connections and starts a new generation. Every waiting caller gets an error.
     pub(super) fn reset(&self) {
         let old = {
             let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-            let new = Generation::new(current.number + 1, &self.url, current.connections.max_size());
+            let new = Generation::new(
+                current.number + 1,
+                &self.url,
+                current.connections.max_size(),
+            );
             std::mem::replace(&mut *current, new)
         };
         old.permits.close();
@@ -175,7 +198,9 @@ impl Pool {
     /// is dropped.
     pub(super) async fn pause(&self, timeout: Duration) -> Option<OwnedSemaphorePermit> {
         let generation = self.current();
-        generation.acquire(generation.connections.max_size(), Instant::now() + timeout).await
+        generation
+            .acquire(generation.connections.max_size(), Instant::now() + timeout)
+            .await
     }
 
     /// Whether `other` is a clone of this pool.
@@ -197,18 +222,33 @@ impl Generation {
             // Checkouts bring their own timeout. r2d2 caps its reconnect backoff at half of this.
             .connection_timeout(2 * RECONNECT_INTERVAL)
             .error_handler(Box::new(ErrorLogger))
-            .build_unchecked(ConnectionManager { url: url.clone(), abandoned: abandoned.subscribe() });
-        Arc::new(Generation { number, connections, permits: Arc::new(Semaphore::new(size as usize)), abandoned })
+            .build_unchecked(ConnectionManager {
+                url: url.clone(),
+                abandoned: abandoned.subscribe(),
+            });
+        Arc::new(Generation {
+            number,
+            connections,
+            permits: Arc::new(Semaphore::new(size as usize)),
+            abandoned,
+        })
     }
 
     /// Returns `None` at the deadline, or as soon as the generation is abandoned.
     async fn acquire(&self, count: u32, deadline: Instant) -> Option<OwnedSemaphorePermit> {
         let permits = Arc::clone(&self.permits).acquire_many_owned(count);
-        tokio::time::timeout_at(deadline.into(), permits).await.ok()?.ok()
+        tokio::time::timeout_at(deadline.into(), permits)
+            .await
+            .ok()?
+            .ok()
     }
 
     /// The caller holds a permit, so the checkout only waits if a connection has to be opened.
-    fn execute<T>(&self, deadline: Instant, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
+    fn execute<T>(
+        &self,
+        deadline: Instant,
+        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
         let mut connection = self
             .connections
             .get_timeout(deadline.saturating_duration_since(Instant::now()))
@@ -274,7 +314,10 @@ mod tests {
             move |_: &mut Db| Ok(captured)
         };
 
-        let impatient = Pool { timeout: Duration::from_millis(10), ..pool.clone() };
+        let impatient = Pool {
+            timeout: Duration::from_millis(10),
+            ..pool.clone()
+        };
         assert!(matches!(impatient.run(work()).await, Err(DbError::Busy)));
         assert!(pool.run(work()).now_or_never().is_none());
         assert_eq!(Arc::strong_count(&captured), 1);
@@ -298,12 +341,15 @@ mod tests {
     #[tokio::test]
     async fn a_panic_is_reported_as_a_bug_and_rolls_back() {
         let (_directory, pool) = sqlite_pool(1);
-        let create = |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("CREATE TABLE once (id)"))?);
+        let create =
+            |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("CREATE TABLE once (id)"))?);
         let panics = move |db: &mut Db| -> Result<(), DbError> {
             create(db)?;
             panic!("inside the transaction")
         };
-        let result = pool.run(move |db| db.transaction(Duration::ZERO, panics)).await;
+        let result = pool
+            .run(move |db| db.transaction(Duration::ZERO, panics))
+            .await;
         assert!(matches!(result, Err(DbError::Bug(_))), "{result:?}");
         pool.run(create).await.unwrap();
     }
@@ -327,7 +373,8 @@ mod tests {
     fn a_reset_closes_the_connections_that_do_not_hang() {
         let (_directory, pool) = sqlite_pool(3);
         let old = pool.current();
-        let [_hanging, late, idle] = [(); 3].map(|()| old.connections.get_timeout(pool.timeout).unwrap());
+        let [_hanging, late, idle] =
+            [(); 3].map(|()| old.connections.get_timeout(pool.timeout).unwrap());
         drop(idle);
         pool.reset();
         drop(late);
@@ -342,7 +389,10 @@ mod tests {
 
         drop(release);
         let paused = pool.pause(pool.timeout).await.unwrap();
-        let impatient = Pool { timeout: Duration::from_millis(10), ..pool.clone() };
+        let impatient = Pool {
+            timeout: Duration::from_millis(10),
+            ..pool.clone()
+        };
         assert!(matches!(impatient.run(Db::now).await, Err(DbError::Busy)));
 
         drop(paused);

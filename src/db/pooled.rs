@@ -58,16 +58,25 @@ pub(super) enum CheckoutError {
 
 impl Pooled {
     /// Runs `work`, and records the outcome for the next validation.
-    pub(super) fn run<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
+    pub(super) fn run<T>(
+        &mut self,
+        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
         let result = work(&mut self.db);
         self.succeeded_at = result.is_ok().then(Instant::now);
-        self.has_failed |= matches!(result, Err(DbError::Database(_) | DbError::CommitUnknown(_)));
+        self.has_failed |= matches!(
+            result,
+            Err(DbError::Database(_) | DbError::CommitUnknown(_))
+        );
         result
     }
 
     fn leads_to_old_primary(&mut self) -> bool {
-        let Some(postgres) = self.db.as_postgres() else { return false };
-        if postgres.is_behind_pooler && self.timeline_checked_at.elapsed() > TIMELINE_CHECK_INTERVAL {
+        let Some(postgres) = self.db.as_postgres() else {
+            return false;
+        };
+        if postgres.is_behind_pooler && self.timeline_checked_at.elapsed() > TIMELINE_CHECK_INTERVAL
+        {
             self.timeline_checked_at = Instant::now();
             postgres.timeline = timeline::observe(postgres.connection()).or(postgres.timeline);
         }
@@ -84,7 +93,11 @@ impl Pooled {
 
 impl ConnectionManager {
     fn require_current(&self) -> Result<(), CheckoutError> {
-        if *self.abandoned.borrow() { Err(CheckoutError::Abandoned) } else { Ok(()) }
+        if *self.abandoned.borrow() {
+            Err(CheckoutError::Abandoned)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -100,7 +113,13 @@ impl r2d2::ManageConnection for ConnectionManager {
         let db = Db::connect(&self.url)?;
         self.require_current()?;
         let now = Instant::now();
-        Ok(Pooled { db, opened_at: now, timeline_checked_at: now, succeeded_at: None, has_failed: false })
+        Ok(Pooled {
+            db,
+            opened_at: now,
+            timeline_checked_at: now,
+            succeeded_at: None,
+            has_failed: false,
+        })
     }
 
     fn is_valid(&self, pooled: &mut Pooled) -> Result<(), CheckoutError> {
@@ -109,11 +128,18 @@ impl r2d2::ManageConnection for ConnectionManager {
             pooled.discard_session();
             return Err(CheckoutError::OldPrimary);
         }
-        if pooled.succeeded_at.is_some_and(|at| at.elapsed() < VALIDATE_AFTER) {
+        if pooled
+            .succeeded_at
+            .is_some_and(|at| at.elapsed() < VALIDATE_AFTER)
+        {
             return Ok(());
         }
         // A demoted primary can keep its connections open, and only read on them.
-        if pooled.db.is_writable()? { Ok(()) } else { Err(CheckoutError::ReadOnly) }
+        if pooled.db.is_writable()? {
+            Ok(())
+        } else {
+            Err(CheckoutError::ReadOnly)
+        }
     }
 
     fn has_broken(&self, pooled: &mut Pooled) -> bool {
@@ -152,9 +178,14 @@ mod tests {
     #[test]
     fn a_failed_statement_replaces_a_connection_only_after_its_minimum_lifetime() {
         let url = DatabaseUrl::Sqlite(":memory:".into());
-        let manager = ConnectionManager { url, abandoned: watch::channel(false).1 };
+        let manager = ConnectionManager {
+            url,
+            abandoned: watch::channel(false).1,
+        };
         let mut pooled = manager.connect().unwrap();
-        pooled.run(|db| Ok(on_db!(db, conn => conn.batch_execute("SELECT * FROM missing"))?)).unwrap_err();
+        pooled
+            .run(|db| Ok(on_db!(db, conn => conn.batch_execute("SELECT * FROM missing"))?))
+            .unwrap_err();
 
         pooled.opened_at = Instant::now() + Duration::from_hours(1);
         assert!(!manager.has_broken(&mut pooled));

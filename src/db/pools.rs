@@ -27,7 +27,10 @@ const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// and `background` share one connection, so that writers queue in order instead of polling for
 /// the file lock.
 #[derive(Clone)]
-#[allow(missing_debug_implementations, reason = "Diesel connections have no Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "Diesel connections have no Debug"
+)]
 pub struct Pools {
     /// For requests that only read.
     pub reads: Pool,
@@ -71,16 +74,31 @@ impl Pools {
         Pools::new(Db::open(url)?, url, 1, timeout)
     }
 
-    fn new(mut db: Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Result<Pools, OpenError> {
+    fn new(
+        mut db: Db,
+        url: &DatabaseUrl,
+        size: u32,
+        timeout: Duration,
+    ) -> Result<Pools, OpenError> {
         let reads = Pool::new(url, size, timeout);
         let (writes, file_id) = match url {
             DatabaseUrl::Postgres(_) => (reads.clone(), None),
             DatabaseUrl::Sqlite(path) => {
                 require_writable(&mut db, path)?;
-                (reads.sibling(1).reserving_space_for(sqlite::wal_path(path)), FileId::of(path).ok())
+                (
+                    reads.sibling(1).reserving_space_for(sqlite::wal_path(path)),
+                    FileId::of(path).ok(),
+                )
             }
         };
-        Ok(Pools { reads, background: writes.clone(), writes, url: url.clone(), file_id, serving_lock: None })
+        Ok(Pools {
+            reads,
+            background: writes.clone(),
+            writes,
+            url: url.clone(),
+            file_id,
+            serving_lock: None,
+        })
     }
 
     /// These pools as background work should see them: on PostgreSQL, `reads` and `writes` both
@@ -88,9 +106,11 @@ impl Pools {
     #[must_use]
     pub fn for_background(&self) -> Pools {
         match self.url {
-            DatabaseUrl::Postgres(_) => {
-                Pools { reads: self.background.clone(), writes: self.background.clone(), ..self.clone() }
-            }
+            DatabaseUrl::Postgres(_) => Pools {
+                reads: self.background.clone(),
+                writes: self.background.clone(),
+                ..self.clone()
+            },
             DatabaseUrl::Sqlite(_) => self.clone(),
         }
     }
@@ -131,7 +151,11 @@ impl Pools {
             return reads;
         }
         let writes = self.writes.usage();
-        Usage { max: reads.max + writes.max, open: reads.open + writes.open, idle: reads.idle + writes.idle }
+        Usage {
+            max: reads.max + writes.max,
+            open: reads.open + writes.open,
+            idle: reads.idle + writes.idle,
+        }
     }
 }
 
@@ -139,9 +163,12 @@ impl Pools {
 /// permissions are fixed.
 fn require_writable(db: &mut Db, path: &Path) -> Result<(), OpenError> {
     // Any write will do; the service does not use `user_version`.
-    let write = |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("PRAGMA user_version = 0"))?);
+    let write =
+        |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("PRAGMA user_version = 0"))?);
     match db.trial(LOCK_WAIT, write) {
-        Err(error) if error.to_string().contains("readonly") => Err(OpenError::ReadOnly(path.to_owned())),
+        Err(error) if error.to_string().contains("readonly") => {
+            Err(OpenError::ReadOnly(path.to_owned()))
+        }
         // A lock or a full disk is temporary.
         _ => Ok(()),
     }

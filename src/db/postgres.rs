@@ -5,7 +5,9 @@
 
 use std::any::TypeId;
 
-use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager, TransactionManagerStatus};
+use diesel::connection::{
+    AnsiTransactionManager, SimpleConnection, TransactionManager, TransactionManagerStatus,
+};
 use diesel::dsl::sql;
 use diesel::pg::Pg;
 use diesel::prelude::*;
@@ -51,7 +53,9 @@ impl Postgres {
     /// The Diesel connection. Buffered inserts are sent first, so the next statement sees them.
     pub fn connection(&mut self) -> &mut PgConnection {
         if !self.buffer.is_empty() {
-            let execute = self.slot().map_or(execute::<NO_SLOT> as Execute, |slot| SLOTS[slot]);
+            let execute = self
+                .slot()
+                .map_or(execute::<NO_SLOT> as Execute, |slot| SLOTS[slot]);
             let error = execute(std::mem::take(&mut self.buffer), &mut self.connection).err();
             self.flush_error = self.flush_error.take().or(error);
         }
@@ -59,9 +63,19 @@ impl Postgres {
     }
 
     /// Buffers an insert. Outside a transaction it is sent at once, since no COMMIT will follow.
-    pub(crate) fn buffer<T: QueryFragment<Pg> + QueryId + Send + 'static>(&mut self, insert: T) -> QueryResult<()> {
-        self.buffer.push(Insert { statement: Box::new(insert), query_id: T::query_id() });
-        if self.is_in_transaction() { Ok(()) } else { self.flush() }
+    pub(crate) fn buffer<T: QueryFragment<Pg> + QueryId + Send + 'static>(
+        &mut self,
+        insert: T,
+    ) -> QueryResult<()> {
+        self.buffer.push(Insert {
+            statement: Box::new(insert),
+            query_id: T::query_id(),
+        });
+        if self.is_in_transaction() {
+            Ok(())
+        } else {
+            self.flush()
+        }
     }
 
     /// Sends the buffered inserts, and returns the first error since the last flush.
@@ -78,8 +92,10 @@ impl Postgres {
     /// Whether the next transaction can write. If not, the connection must be dropped.
     pub(super) fn is_writable(&mut self) -> QueryResult<bool> {
         // `pg_dump` leaves an empty search path behind in a pooler's session.
-        let condition = "current_setting('transaction_read_only') = 'off' AND current_schema() IS NOT NULL";
-        let is_writable: bool = diesel::select(sql::<Bool>(condition)).get_result(self.connection())?;
+        let condition =
+            "current_setting('transaction_read_only') = 'off' AND current_schema() IS NOT NULL";
+        let is_writable: bool =
+            diesel::select(sql::<Bool>(condition)).get_result(self.connection())?;
         if !is_writable {
             self.discard_pooler_session();
         }
@@ -97,7 +113,11 @@ impl Postgres {
 
     /// The slot of the buffered inserts. A slot is never given to another kind of batch.
     fn slot(&mut self) -> Option<usize> {
-        let shape: Vec<TypeId> = self.buffer.iter().map(|insert| insert.query_id).collect::<Option<_>>()?;
+        let shape: Vec<TypeId> = self
+            .buffer
+            .iter()
+            .map(|insert| insert.query_id)
+            .collect::<Option<_>>()?;
         if self.shapes.len() < SLOTS.len() && !self.shapes.contains(&shape) {
             self.shapes.push(shape.clone());
         }
@@ -114,14 +134,25 @@ impl Postgres {
 
 /// Diesel finds a prepared statement by its type, or else by rendering its SQL each time, which is a
 /// fifth of the service's work for an order. So a connection's first kinds of batch each get a type.
-const SLOTS: [Execute; 8] =
-    [execute::<0>, execute::<1>, execute::<2>, execute::<3>, execute::<4>, execute::<5>, execute::<6>, execute::<7>];
+const SLOTS: [Execute; 8] = [
+    execute::<0>,
+    execute::<1>,
+    execute::<2>,
+    execute::<3>,
+    execute::<4>,
+    execute::<5>,
+    execute::<6>,
+    execute::<7>,
+];
 
 const NO_SLOT: usize = usize::MAX;
 
 type Execute = fn(Vec<Insert>, &mut PgConnection) -> QueryResult<usize>;
 
-fn execute<const SLOT: usize>(inserts: Vec<Insert>, connection: &mut PgConnection) -> QueryResult<usize> {
+fn execute<const SLOT: usize>(
+    inserts: Vec<Insert>,
+    connection: &mut PgConnection,
+) -> QueryResult<usize> {
     InsertBatch::<SLOT>(inserts).execute(connection)
 }
 
@@ -131,7 +162,9 @@ struct InsertBatch<const SLOT: usize>(Vec<Insert>);
 
 impl<const SLOT: usize> QueryFragment<Pg> for InsertBatch<SLOT> {
     fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Pg>) -> QueryResult<()> {
-        let Some((last, others)) = self.0.split_last() else { return Ok(()) };
+        let Some((last, others)) = self.0.split_last() else {
+            return Ok(());
+        };
         for (number, insert) in others.iter().enumerate() {
             out.push_sql(if number == 0 { "WITH row" } else { ", row" });
             out.push_sql(&number.to_string());

@@ -28,8 +28,9 @@ pub(super) const RESTORING_SUFFIX: &str = ".restoring";
 
 /// Opens and configures a connection.
 pub(super) fn connect(path: &Path) -> ConnectionResult<SqliteConnection> {
-    let path =
-        path.to_str().ok_or_else(|| ConnectionError::InvalidConnectionUrl("the path is not valid UTF-8".to_owned()))?;
+    let path = path.to_str().ok_or_else(|| {
+        ConnectionError::InvalidConnectionUrl("the path is not valid UTF-8".to_owned())
+    })?;
     let mut conn = SqliteConnection::establish(path)?;
     // busy_timeout: CLI commands write alongside the serving process.
     // synchronous: an acknowledged order survives a power failure.
@@ -58,14 +59,20 @@ pub(super) fn create_if_missing(path: &Path) -> Result<(), OpenError> {
         return Err(OpenError::OrphanedWal(wal));
     }
     // SQLite gives its other files the same mode. If this fails, connecting reports why.
-    let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let _ = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path);
     Ok(())
 }
 
 /// Checks that the directory of a SQLite file exists. Only the default one is created, so that a
 /// typo cannot start a new database.
 pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
-    let DatabaseUrl::Sqlite(path) = url else { return Ok(()) };
+    let DatabaseUrl::Sqlite(path) = url else {
+        return Ok(());
+    };
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => return Ok(()),
@@ -74,7 +81,11 @@ pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
         // A failure is reported below.
         let _ = fs::create_dir_all(directory);
     }
-    if directory.is_dir() { Ok(()) } else { Err(OpenError::NoDirectory(directory.to_owned())) }
+    if directory.is_dir() {
+        Ok(())
+    } else {
+        Err(OpenError::NoDirectory(directory.to_owned()))
+    }
 }
 
 /// Takes the lock that allows one serving process per database, until the result is dropped.
@@ -94,7 +105,12 @@ pub(super) fn is_write_protected(path: &Path) -> bool {
     let path = resolve_symlinks(path);
     FILE_SUFFIXES.iter().any(|suffix| {
         // EACCESS checks as `open` does: by effective ids and capabilities.
-        let access = accessat(CWD, with_suffix(&path, suffix), Access::WRITE_OK, AtFlags::EACCESS);
+        let access = accessat(
+            CWD,
+            with_suffix(&path, suffix),
+            Access::WRITE_OK,
+            AtFlags::EACCESS,
+        );
         matches!(access, Err(Errno::ACCESS | Errno::ROFS))
     })
 }
@@ -102,11 +118,17 @@ pub(super) fn is_write_protected(path: &Path) -> bool {
 /// Rejects a write unless the volume has space for it and for a checkpoint, which can grow the
 /// database by the size of the WAL. A WAL that had filled the disk could never be emptied.
 pub(super) fn require_checkpoint_space(wal: &Path) -> Result<(), DbError> {
-    let (Ok(file), Ok(volume)) = (wal.metadata(), rustix::fs::statvfs(wal)) else { return Ok(()) };
+    let (Ok(file), Ok(volume)) = (wal.metadata(), rustix::fs::statvfs(wal)) else {
+        return Ok(());
+    };
     let needed = file.len() + file.len().min(WAL_SIZE_LIMIT / 8);
     // Some file systems report a size of zero.
     let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < needed;
-    if is_full { Err(DbError::DiskFull) } else { Ok(()) }
+    if is_full {
+        Err(DbError::DiskFull)
+    } else {
+        Ok(())
+    }
 }
 
 /// The path of the WAL, which SQLite keeps next to the real file, not next to a symlink.
@@ -118,7 +140,10 @@ pub(super) fn wal_path(path: &Path) -> PathBuf {
 pub(super) fn resolve_symlinks(path: &Path) -> PathBuf {
     let target = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
     // Links can form a cycle. Linux has the same limit.
-    std::iter::successors(Some(path.to_owned()), target).take(40).last().unwrap_or_default()
+    std::iter::successors(Some(path.to_owned()), target)
+        .take(40)
+        .last()
+        .unwrap_or_default()
 }
 
 /// Appends `suffix` to the file name.
@@ -137,7 +162,10 @@ pub(super) struct FileId {
 
 impl FileId {
     pub(super) fn of(path: &Path) -> io::Result<FileId> {
-        path.metadata().map(|file| FileId { device: file.dev(), inode: file.ino() })
+        path.metadata().map(|file| FileId {
+            device: file.dev(),
+            inode: file.ino(),
+        })
     }
 
     /// Whether `path` now names another file, or none.
@@ -163,7 +191,10 @@ mod tests {
         File::create(&file).unwrap();
         symlink(&file, &link).unwrap();
         let lock = lock_for_serving(&file).unwrap();
-        assert!(matches!(lock_for_serving(&link), Err(OpenError::AlreadyServed(_))));
+        assert!(matches!(
+            lock_for_serving(&link),
+            Err(OpenError::AlreadyServed(_))
+        ));
         drop(lock);
         assert!(lock_for_serving(&link).is_ok());
     }
@@ -174,6 +205,9 @@ mod tests {
         let link = directory.path().join("link.db");
         symlink("orders.db", &link).unwrap();
         File::create(directory.path().join("orders.db-wal")).unwrap();
-        assert!(matches!(create_if_missing(&link), Err(OpenError::OrphanedWal(_))));
+        assert!(matches!(
+            create_if_missing(&link),
+            Err(OpenError::OrphanedWal(_))
+        ));
     }
 }

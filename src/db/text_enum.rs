@@ -36,22 +36,28 @@ macro_rules! text_enum {
 #[macro_export]
 macro_rules! text_column {
     ($name:ident) => {
-        impl<DB: ::diesel::backend::Backend> ::diesel::serialize::ToSql<::diesel::sql_types::Text, DB> for $name
+        impl<DB: ::diesel::backend::Backend>
+            ::diesel::serialize::ToSql<::diesel::sql_types::Text, DB> for $name
         where
             str: ::diesel::serialize::ToSql<::diesel::sql_types::Text, DB>,
         {
-            fn to_sql<'b>(&'b self, out: &mut ::diesel::serialize::Output<'b, '_, DB>) -> ::diesel::serialize::Result {
+            fn to_sql<'b>(
+                &'b self,
+                out: &mut ::diesel::serialize::Output<'b, '_, DB>,
+            ) -> ::diesel::serialize::Result {
                 self.as_str().to_sql(out)
             }
         }
 
-        impl<DB: ::diesel::backend::Backend> ::diesel::deserialize::FromSql<::diesel::sql_types::Text, DB> for $name
+        impl<DB: ::diesel::backend::Backend>
+            ::diesel::deserialize::FromSql<::diesel::sql_types::Text, DB> for $name
         where
             String: ::diesel::deserialize::FromSql<::diesel::sql_types::Text, DB>,
         {
             fn from_sql(value: DB::RawValue<'_>) -> ::diesel::deserialize::Result<Self> {
                 let text = String::from_sql(value)?;
-                Self::from_text(&text).ok_or_else(|| format!("{text:?} is not a valid {}", stringify!($name)).into())
+                Self::from_text(&text)
+                    .ok_or_else(|| format!("{text:?} is not a valid {}", stringify!($name)).into())
             }
         }
     };

@@ -33,7 +33,9 @@ fn highest_seen() -> MutexGuard<'static, BTreeMap<i64, i32>> {
 impl Timeline {
     /// Whether this process has seen a successor of the server.
     pub(super) fn is_superseded(self) -> bool {
-        highest_seen().get(&self.cluster).is_some_and(|highest| *highest > self.number)
+        highest_seen()
+            .get(&self.cluster)
+            .is_some_and(|highest| *highest > self.number)
     }
 }
 

@@ -52,17 +52,33 @@ pub(super) async fn keep_small(file: &Path, reads: &Pool, writes: &Pool) -> ! {
 
 async fn truncate(file: &Path, reads: &Pool, writes: &Pool) -> Result<(), Error> {
     // The writer's queue may be long, but waiting in it holds nobody up.
-    let _writes = writes.pause(Duration::from_mins(1)).await.ok_or("a write is still running")?;
-    let _reads = reads.pause(READ_WAIT).await.ok_or("a slow read is still running")?;
+    let _writes = writes
+        .pause(Duration::from_mins(1))
+        .await
+        .ok_or("a write is still running")?;
+    let _reads = reads
+        .pause(READ_WAIT)
+        .await
+        .ok_or("a slow read is still running")?;
     let url = DatabaseUrl::Sqlite(file.to_owned());
     tokio::task::spawn_blocking(move || checkpoint(&url)).await?
 }
 
 fn checkpoint(url: &DatabaseUrl) -> Result<(), Error> {
-    let Db::Sqlite(mut conn) = Db::open(url)? else { return Err("not a SQLite database".into()) };
-    conn.batch_execute(&format!("PRAGMA busy_timeout = {}", BUSY_TIMEOUT.as_millis()))?;
-    let Checkpoint { busy } = diesel::sql_query("PRAGMA wal_checkpoint(TRUNCATE)").get_result(&mut conn)?;
-    if busy == 0 { Ok(()) } else { Err("another program is using it, such as a backup or an open sqlite3".into()) }
+    let Db::Sqlite(mut conn) = Db::open(url)? else {
+        return Err("not a SQLite database".into());
+    };
+    conn.batch_execute(&format!(
+        "PRAGMA busy_timeout = {}",
+        BUSY_TIMEOUT.as_millis()
+    ))?;
+    let Checkpoint { busy } =
+        diesel::sql_query("PRAGMA wal_checkpoint(TRUNCATE)").get_result(&mut conn)?;
+    if busy == 0 {
+        Ok(())
+    } else {
+        Err("another program is using it, such as a backup or an open sqlite3".into())
+    }
 }
 
 #[cfg(test)]
@@ -78,8 +94,14 @@ mod tests {
         let [mut writer, mut reader] = [(); 2].map(|()| sqlite::connect(&file).unwrap());
         let wal_size = || sqlite::wal_path(&file).metadata().unwrap().len();
         writer.batch_execute("CREATE TABLE large (bytes)").unwrap();
-        reader.batch_execute("BEGIN; SELECT count(*) FROM large").unwrap();
-        writer.batch_execute(&format!("INSERT INTO large VALUES (zeroblob({WAL_SIZE_LIMIT}))")).unwrap();
+        reader
+            .batch_execute("BEGIN; SELECT count(*) FROM large")
+            .unwrap();
+        writer
+            .batch_execute(&format!(
+                "INSERT INTO large VALUES (zeroblob({WAL_SIZE_LIMIT}))"
+            ))
+            .unwrap();
         let reads = Pool::single(&DatabaseUrl::Sqlite(link.clone()), Duration::from_mins(1));
         let write_pool = reads.sibling(1);
 

@@ -27,7 +27,10 @@ pub(super) async fn run(url: &DatabaseUrl, pools: &[&Pool]) -> ! {
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
         // The checkout validates the idle connection with a query, and that is the heartbeat. An
         // error needs no action: r2d2 replaces connections that fail.
-        if tokio::time::timeout(HEARTBEAT_TIMEOUT, heartbeat.run(|_| Ok(()))).await.is_err() {
+        if tokio::time::timeout(HEARTBEAT_TIMEOUT, heartbeat.run(|_| Ok(())))
+            .await
+            .is_err()
+        {
             log::warn!("the database does not respond to heartbeats; replacing all connections");
             heartbeat.reset();
             for pool in pools {

@@ -20,13 +20,23 @@ pub async fn retry(context: DeskContext) -> Result<HttpResponse, Problem> {
     context.who.require(RetryOperation::SPEC.scope)?;
     let since = context.field("since");
     if since.is_empty() {
-        return Err(Problem::new(Code::MalformedRequest, "The form does not say which attempt it is about."));
+        return Err(Problem::new(
+            Code::MalformedRequest,
+            "The form does not say which attempt it is about.",
+        ));
     }
     // The command rejects a form that is about an earlier attempt.
-    let issue = find_dead_letter(&context).await?.filter(|issue| issue.seen_at() == since);
+    let issue = find_dead_letter(&context)
+        .await?
+        .filter(|issue| issue.seen_at() == since);
     match issue.map(|issue| issue.safety) {
         Some(safety) if safety.needs_confirmation() => require_confirmation(&context)?,
-        Some(RetrySafety::OrderFirst) => return Err(Problem::new(Code::OrderClosed, RetrySafety::OrderFirst.text())),
+        Some(RetrySafety::OrderFirst) => {
+            return Err(Problem::new(
+                Code::OrderClosed,
+                RetrySafety::OrderFirst.text(),
+            ));
+        }
         _ => {}
     }
     command::retry(&context, context.field("key"), context.parameter(), since).await?;
@@ -38,7 +48,9 @@ async fn find_dead_letter(context: &DeskContext) -> Result<Option<DeadLetterView
     let operation_id = context.parameter().to_owned();
     let gateways = context.gateways();
     let found = context.read(move |db, tenant_id| {
-        let Some(order_id) = queries::order_of_operation(db, tenant_id, &operation_id)? else { return Ok(None) };
+        let Some(order_id) = queries::order_of_operation(db, tenant_id, &operation_id)? else {
+            return Ok(None);
+        };
         let mut found = dead_letters::of_order(db, tenant_id, &order_id)?;
         found.retain(|dead_letter| dead_letter.operation_id == operation_id);
         Ok(dead_letter_view::read(db, tenant_id, found, &gateways)?.pop())
@@ -56,7 +68,13 @@ fn require_confirmation(context: &DeskContext) -> Result<(), Problem> {
 
 /// `POST /desk/operations/{operationId}/resolve`.
 pub async fn resolve(context: DeskContext) -> Result<HttpResponse, Problem> {
-    command::resolve(&context, context.field("key"), context.parameter(), context.field("outcome")).await?;
+    command::resolve(
+        &context,
+        context.field("key"),
+        context.parameter(),
+        context.field("outcome"),
+    )
+    .await?;
     Ok(context.back("resolve"))
 }
 
@@ -67,8 +85,13 @@ pub async fn resolve_shop_issue(context: DeskContext) -> Result<HttpResponse, Pr
     if outcome == "take" {
         require_confirmation(&context)?;
     }
-    command::resolve_shop_issue(&context, context.field("key"), context.parameter(), outcome).await?;
-    Ok(context.back(if matches!(outcome, "done" | "accept") { "resolve" } else { "recheck" }))
+    command::resolve_shop_issue(&context, context.field("key"), context.parameter(), outcome)
+        .await?;
+    Ok(context.back(if matches!(outcome, "done" | "accept") {
+        "resolve"
+    } else {
+        "recheck"
+    }))
 }
 
 /// `POST /desk/orders/{orderId}/cancel`.
@@ -81,7 +104,14 @@ pub async fn cancel(context: DeskContext) -> Result<HttpResponse, Problem> {
 
 /// `POST /desk/orders/{orderId}/money`.
 pub async fn record_money(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let names = ["direction", "amount", "method", "reference", "netPaid", "reason"];
+    let names = [
+        "direction",
+        "amount",
+        "method",
+        "reference",
+        "netPaid",
+        "reason",
+    ];
     let body = command::object(&names.map(|name| (name, context.field(name))));
     let request = command::request(Some((ORDER_ID, context.parameter())), body);
     command::submit::<RecordMoney>(&context, context.field("key"), request).await?;

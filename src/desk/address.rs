@@ -25,18 +25,30 @@ type TextField = (&'static str, &'static str, fn(&Address) -> Option<&String>);
 
 /// The fields above the street.
 const RECIPIENT: &[TextField] = &[
-    ("firstName", "First name", |address| address.first_name.as_ref()),
-    ("lastName", "Last name", |address| address.last_name.as_ref()),
+    ("firstName", "First name", |address| {
+        address.first_name.as_ref()
+    }),
+    ("lastName", "Last name", |address| {
+        address.last_name.as_ref()
+    }),
     ("company", "Company", |address| address.company.as_ref()),
 ];
 
 /// The fields below the street.
 const PLACE: &[TextField] = &[
-    ("postalCode", "Postal code", |address| address.postal_code.as_ref()),
+    ("postalCode", "Postal code", |address| {
+        address.postal_code.as_ref()
+    }),
     ("city", "City", |address| address.city.as_ref()),
-    ("region", "State or region", |address| address.region.as_ref()),
-    ("country", "Country code", |address| address.country.as_ref()),
-    ("pickupPointId", "Pickup point", |address| address.pickup_point_id.as_ref()),
+    ("region", "State or region", |address| {
+        address.region.as_ref()
+    }),
+    ("country", "Country code", |address| {
+        address.country.as_ref()
+    }),
+    ("pickupPointId", "Pickup point", |address| {
+        address.pickup_point_id.as_ref()
+    }),
 ];
 
 struct Input {
@@ -72,13 +84,21 @@ impl CountryChange {
     /// The change that the submitted form makes. The command rejects a country that is no code.
     async fn of(context: &DeskContext) -> Result<Option<CountryChange>, Problem> {
         let order_id = OrderId::from(context.parameter());
-        let found = context.read(move |db, tenant_id| queries::order(db, tenant_id, &order_id)).await?;
+        let found = context
+            .read(move |db, tenant_id| queries::order(db, tenant_id, &order_id))
+            .await?;
         let (_, mut order) = found.ok_or_else(order::not_found)?;
         // An order without this address was taxed by its other one.
-        let addresses = [kind(context).of(&mut order).take(), order.shipping_address, order.billing_address];
+        let addresses = [
+            kind(context).of(&mut order).take(),
+            order.shipping_address,
+            order.billing_address,
+        ];
         let from = addresses.into_iter().find_map(|address| address?.country);
         let to = context.field("country").to_ascii_uppercase();
-        Ok(from.filter(|from| to.len() == 2 && *from != to).map(|from| CountryChange { from, to }))
+        Ok(from
+            .filter(|from| to.len() == 2 && *from != to)
+            .map(|from| CountryChange { from, to }))
     }
 }
 
@@ -103,32 +123,56 @@ pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
 pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
     context.who.require(CorrectAddress::SPEC.scope)?;
     let country_change = CountryChange::of(&context).await?;
-    if country_change.as_ref().is_some_and(|change| change.to != context.field("confirmedCountry")) {
+    if country_change
+        .as_ref()
+        .is_some_and(|change| change.to != context.field("confirmedCountry"))
+    {
         return page(&context, None, country_change).await;
     }
-    let fields: Vec<_> = RECIPIENT.iter().chain(PLACE).map(|(name, ..)| (*name, context.field(name))).collect();
+    let fields: Vec<_> = RECIPIENT
+        .iter()
+        .chain(PLACE)
+        .map(|(name, ..)| (*name, context.field(name)))
+        .collect();
     let mut address = command::object(&fields);
-    let lines: Vec<&str> = context.field("lines").lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    let lines: Vec<&str> = context
+        .field("lines")
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .collect();
     address.insert("lines".to_owned(), lines.into());
     if let Some(Value::String(country)) = address.get_mut("country") {
         country.make_ascii_uppercase();
     }
-    let mut body = command::object(&[("kind", context.field("kind")), ("reason", context.field("reason"))]);
+    let mut body = command::object(&[
+        ("kind", context.field("kind")),
+        ("reason", context.field("reason")),
+    ]);
     body.insert("address".to_owned(), address.into());
     let request = CommandRequest {
         if_match: Some(format!("\"{}\"", context.field("version"))),
         ..command::request(Some((ORDER_ID, context.parameter())), body)
     };
 
-    let (status, error) = match command::submit::<CorrectAddress>(&context, context.field("key"), request).await {
-        Ok(()) => return Ok(redirect(&with_done(&order_path(&context.parameter().into()), "address"))),
-        Err(problem) if problem.code == Code::InvalidRequest => (StatusCode::BAD_REQUEST, problem.detail),
-        Err(problem) if problem.code == Code::PreconditionFailed => {
-            let error = "The order has changed meanwhile. Compare its current address, and save again.";
-            (StatusCode::PRECONDITION_FAILED, error.to_owned())
-        }
-        Err(problem) => return Err(problem),
-    };
+    let (status, error) =
+        match command::submit::<CorrectAddress>(&context, context.field("key"), request).await {
+            Ok(()) => {
+                return Ok(redirect(&with_done(
+                    &order_path(&context.parameter().into()),
+                    "address",
+                )));
+            }
+            Err(problem) if problem.code == Code::InvalidRequest => {
+                (StatusCode::BAD_REQUEST, problem.detail)
+            }
+            Err(problem) if problem.code == Code::PreconditionFailed => {
+                let error =
+                    "The order has changed meanwhile. Compare its current address, and save again.";
+                (StatusCode::PRECONDITION_FAILED, error.to_owned())
+            }
+            Err(problem) => return Err(problem),
+        };
     let mut response = page(&context, Some(error), country_change).await?;
     *response.status_mut() = status;
     Ok(response)
@@ -152,12 +196,24 @@ async fn page(
 
     let is_submitted = error.is_some() || country_change.is_some();
     // The warning must not hide a change that was made since the form was opened.
-    let version = context.field("version").parse().ok().filter(|_| error.is_none()).unwrap_or(row.version);
+    let version = context
+        .field("version")
+        .parse()
+        .ok()
+        .filter(|_| error.is_none())
+        .unwrap_or(row.version);
     let value = |name: &str, stored: Option<&String>| {
-        if is_submitted { context.field(name).to_owned() } else { stored.cloned().unwrap_or_default() }
+        if is_submitted {
+            context.field(name).to_owned()
+        } else {
+            stored.cloned().unwrap_or_default()
+        }
     };
-    let input =
-        |(name, label, of): &TextField| Input { name, label, value: value(name, current.as_ref().and_then(of)) };
+    let input = |(name, label, of): &TextField| Input {
+        name,
+        label,
+        value: value(name, current.as_ref().and_then(of)),
+    };
     Ok(html(&Page {
         layout,
         entry,
@@ -165,7 +221,13 @@ async fn page(
         version,
         current: current.as_ref().map(address_lines).unwrap_or_default(),
         recipient: RECIPIENT.iter().map(input).collect(),
-        street: value("lines", current.as_ref().map(|address| address.lines.join("\n")).as_ref()),
+        street: value(
+            "lines",
+            current
+                .as_ref()
+                .map(|address| address.lines.join("\n"))
+                .as_ref(),
+        ),
         place: PLACE.iter().map(input).collect(),
         reason: value("reason", None),
         error,

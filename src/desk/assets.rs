@@ -12,7 +12,11 @@ const ICON: &str = include_str!("assets/icon.svg");
 
 /// A hash of the assets. It is part of their URLs, so browsers can cache them indefinitely.
 pub static VERSION: LazyLock<String> = LazyLock::new(|| {
-    let digest = Sha256::new().chain_update(STYLE).chain_update(SCRIPT).chain_update(ICON).finalize();
+    let digest = Sha256::new()
+        .chain_update(STYLE)
+        .chain_update(SCRIPT)
+        .chain_update(ICON)
+        .finalize();
     hex::encode(&digest[..6])
 });
 

@@ -44,8 +44,12 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
             // A target that is no order matches no row.
             let targets: Vec<OrderId> = ids(&decided).into_iter().map(OrderId::from).collect();
             let targets: Vec<&OrderId> = targets.iter().collect();
-            let fitting = i64::try_from(excerpt::fitting(db, tenant_id, &targets)?).unwrap_or(LIMIT);
-            let cursor = |(made, _): &Decided| Cursor { created_at: made.at, id: made.decision_id.clone() };
+            let fitting =
+                i64::try_from(excerpt::fitting(db, tenant_id, &targets)?).unwrap_or(LIMIT);
+            let cursor = |(made, _): &Decided| Cursor {
+                created_at: made.at,
+                id: made.decision_id.clone(),
+            };
             let next = Cursor::cut(&mut decided, fitting.min(LIMIT), cursor);
             let orders = queries::entries(db, tenant_id, &targets[..decided.len()])?;
             let shop_orders = queries::shop_orders(db, tenant_id, &ids(&decided))?;
@@ -54,11 +58,15 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         .await?;
     let row = |(made, about): Decided| Row {
         at: DisplayTime(made.at),
-        subject: setting(&made.decision, &about).or_else(|| shop_orders.get(&about).cloned()).unwrap_or_default(),
+        subject: setting(&made.decision, &about)
+            .or_else(|| shop_orders.get(&about).cloned())
+            .unwrap_or_default(),
         who: made.client_id,
         what: match &made.erp_reference {
             Some(target) if made.decision == "map" => format!("mapped to {target}"),
-            Some(amount) if matches!(made.decision.as_str(), "record payment" | "record refund") => {
+            Some(amount)
+                if matches!(made.decision.as_str(), "record payment" | "record refund") =>
+            {
                 format!("{}: {amount}", decision(&made.decision))
             }
             Some(name) => format!("{} as {name}", decision(&made.decision)),
@@ -68,7 +76,11 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         order: orders.get(about.as_str()).cloned(),
     };
     let decisions = decided.into_iter().map(row).collect();
-    Ok(html(&Page { layout, decisions, next: next.as_ref().map(Cursor::encode) }))
+    Ok(html(&Page {
+        layout,
+        decisions,
+        next: next.as_ref().map(Cursor::encode),
+    }))
 }
 
 /// The name of the mapping or connection that a decision is about.

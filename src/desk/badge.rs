@@ -60,14 +60,18 @@ pub struct Badges {
 impl Badges {
     /// The badges of a ledger, which need not have its goods.
     pub fn of(ledger: &Ledger) -> Badges {
-        let is_waiting =
-            ledger.fulfilment != Fulfilment::Shipped && ledger.stop().is_some_and(|stop| stop != Stop::Refunded);
+        let is_waiting = ledger.fulfilment != Fulfilment::Shipped
+            && ledger.stop().is_some_and(|stop| stop != Stop::Refunded);
         let status = match ledger.state {
             OrderState::Abandoned => Badge(Tone::Neutral, "Closed"),
             state if state.is_in_erp() && is_waiting => Badge(Tone::Warning, "On hold"),
             state => of_status(state.into()),
         };
-        Badges { status, payment: of_payment(ledger.payment_status()), shipping: of_fulfilment(ledger.fulfilment) }
+        Badges {
+            status,
+            payment: of_payment(ledger.payment_status()),
+            shipping: of_fulfilment(ledger.fulfilment),
+        }
     }
 }
 
@@ -147,10 +151,17 @@ mod tests {
         ] {
             let totals = total.map_or(json!({}), |gross| json!({"gross": gross}));
             let order = read(&json!({"currency": "EUR", "totals": totals}));
-            let mut ledger = Ledger { paid: paid.into(), ..Ledger::new(order) };
+            let mut ledger = Ledger {
+                paid: paid.into(),
+                ..Ledger::new(order)
+            };
             let refund = json!({"orderId": "o", "currency": "EUR", "amount": refunded.to_string()});
             ledger.adopt_refunds(vec![(None, read(&refund))]);
-            assert_eq!(super::of_payment(ledger.payment_status()).1, text, "{total:?}, {paid}, {refunded}");
+            assert_eq!(
+                super::of_payment(ledger.payment_status()).1,
+                text,
+                "{total:?}, {paid}, {refunded}"
+            );
         }
     }
 }

@@ -33,7 +33,12 @@ impl Books {
     }
 
     fn answer(&self) -> Badge {
-        let Counts { agrees, differs, accepted, not_checked } = self.counts;
+        let Counts {
+            agrees,
+            differs,
+            accepted,
+            not_checked,
+        } = self.counts;
         if differs > 0 {
             Badge(Tone::Bad, "No")
         } else if self.checking != Checking::Running || agrees + accepted == 0 {

@@ -39,12 +39,20 @@ impl Histogram {
     pub fn of(title: &'static str, spans: impl Iterator<Item = TimeDelta>) -> Histogram {
         let mut counts = [0_i64; BUCKETS.len()];
         for span in spans {
-            let row = BUCKETS.iter().position(|(limit, _)| span.num_seconds() <= *limit);
+            let row = BUCKETS
+                .iter()
+                .position(|(limit, _)| span.num_seconds() <= *limit);
             counts[row.expect("the last bucket is unbounded")] += 1;
         }
         let max = counts.iter().copied().max().unwrap_or_default().max(1);
         let rows = BUCKETS.iter().zip(counts);
-        let rows = rows.map(|((_, label), count)| Row { label, count, width: scale(count, max, WIDTH) }).collect();
+        let rows = rows
+            .map(|((_, label), count)| Row {
+                label,
+                count,
+                width: scale(count, max, WIDTH),
+            })
+            .collect();
         Histogram { title, rows }
     }
 
@@ -73,20 +81,30 @@ const HEIGHT: i64 = 100;
 pub fn columns(counts: &[i64], max: i64) -> Vec<Column> {
     let column = |(index, count): (i64, &i64)| {
         let height = scale(*count, max.max(1), HEIGHT);
-        Column { x: index * 10 + 1, y: HEIGHT - height, height, count: *count }
+        Column {
+            x: index * 10 + 1,
+            y: HEIGHT - height,
+            height,
+            count: *count,
+        }
     };
     (0..).zip(counts).map(column).collect()
 }
 
 /// The top of an axis that reaches `max`: a round number with a whole half.
 pub fn axis_top(max: i64) -> i64 {
-    let mut round = (0..18).flat_map(|exponent| [2, 4, 6, 8, 10].map(|digit| digit * 10_i64.pow(exponent)));
+    let mut round =
+        (0..18).flat_map(|exponent| [2, 4, 6, 8, 10].map(|digit| digit * 10_i64.pow(exponent)));
     round.find(|top| *top >= max).unwrap_or(max)
 }
 
 /// Scales `count` from `0..=max` to `0..=whole`. A non-zero count is always visible.
 fn scale(count: i64, max: i64, whole: i64) -> i64 {
-    if count == 0 { 0 } else { (count * whole / max).max(1) }
+    if count == 0 {
+        0
+    } else {
+        (count * whole / max).max(1)
+    }
 }
 
 #[cfg(test)]
@@ -97,15 +115,30 @@ mod tests {
 
     #[test]
     fn each_duration_falls_into_one_bucket() {
-        let spans = Histogram::of("t", [0, 10, 11, 4_000, 1_000_000].into_iter().map(TimeDelta::seconds));
+        let spans = Histogram::of(
+            "t",
+            [0, 10, 11, 4_000, 1_000_000]
+                .into_iter()
+                .map(TimeDelta::seconds),
+        );
         let counts: Vec<i64> = spans.rows.iter().map(|row| row.count).collect();
         assert_eq!(counts, [2, 1, 0, 0, 1, 1]);
-        assert_eq!((spans.rows[0].width, spans.rows[1].width, spans.rows[2].width), (240, 120, 0));
+        assert_eq!(
+            (
+                spans.rows[0].width,
+                spans.rows[1].width,
+                spans.rows[2].width
+            ),
+            (240, 120, 0)
+        );
     }
 
     #[test]
     fn one_order_among_thousands_can_be_seen() {
-        let heights: Vec<i64> = columns(&[0, 1, 5_000], 5_000).iter().map(|column| column.height).collect();
+        let heights: Vec<i64> = columns(&[0, 1, 5_000], 5_000)
+            .iter()
+            .map(|column| column.height)
+            .collect();
         assert_eq!(heights, [0, 1, 100]);
     }
 

@@ -52,7 +52,12 @@ pub fn acceptance(
 
 impl CheckView {
     /// Loads the check of an order.
-    pub fn read(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, ledger: &Ledger) -> Result<CheckView, DbError> {
+    pub fn read(
+        db: &mut Db,
+        tenant_id: &TenantId,
+        order: &OrderRow,
+        ledger: &Ledger,
+    ) -> Result<CheckView, DbError> {
         let (check, checking) = verdicts::of_order(db, tenant_id, &order.order_id)?;
         Ok(CheckView {
             acceptance: acceptance(db, tenant_id, order, &check)?,
@@ -72,12 +77,22 @@ impl CheckView {
             Some((amount, currency)) => currency.format_amount(amount),
             None => "–".to_owned(),
         };
-        Row { label: label.to_owned(), shop: money(shop), erp: money(erp), differs: false, is_result: false }
+        Row {
+            label: label.to_owned(),
+            shop: money(shop),
+            erp: money(erp),
+            differs: false,
+            is_result: false,
+        }
     }
 
     fn amounts(&self, comparison: &Comparison) -> Vec<Row> {
         let books = comparison.books.as_ref();
-        let mut rows = vec![self.row("Order total", self.balance.total, books.map(|books| books.total))];
+        let mut rows = vec![self.row(
+            "Order total",
+            self.balance.total,
+            books.map(|books| books.total),
+        )];
         if !self.balance.credited().is_zero() {
             rows.push(self.row("Credited by refunds", Some(-self.balance.credited()), None));
         }
@@ -87,27 +102,59 @@ impl CheckView {
                 DocumentKind::Invoice => ("Invoice", document.total),
                 DocumentKind::CreditNote => ("Credit note", -document.total),
             };
-            let words = [Some(kind), document.number.as_deref(), (!document.posted).then_some("(draft)")];
-            rows.push(self.row(&words.into_iter().flatten().collect::<Vec<_>>().join(" "), None, Some(amount)));
+            let words = [
+                Some(kind),
+                document.number.as_deref(),
+                (!document.posted).then_some("(draft)"),
+            ];
+            rows.push(self.row(
+                &words.into_iter().flatten().collect::<Vec<_>>().join(" "),
+                None,
+                Some(amount),
+            ));
             invoiced += amount;
         }
-        if let Some(rest) = comparison.erp_net_sale.map(|net_sale| net_sale - invoiced).filter(|rest| !rest.is_zero()) {
+        if let Some(rest) = comparison
+            .erp_net_sale
+            .map(|net_sale| net_sale - invoiced)
+            .filter(|rest| !rest.is_zero())
+        {
             rows.push(self.row(
-                if rest.is_sign_negative() { "Still to credit" } else { "Still to invoice" },
+                if rest.is_sign_negative() {
+                    "Still to credit"
+                } else {
+                    "Still to invoice"
+                },
                 None,
                 Some(rest),
             ));
         }
         rows.push(Row {
-            differs: has(comparison, &[DifferenceKind::NetSale, DifferenceKind::MissingSale], None),
+            differs: has(
+                comparison,
+                &[DifferenceKind::NetSale, DifferenceKind::MissingSale],
+                None,
+            ),
             is_result: true,
             ..self.row("Net sale", self.balance.net_sale(), comparison.erp_net_sale)
         });
         for payment in &comparison.payments {
-            let payer = if payment.same_customer { "" } else { " (of another customer)" };
+            let payer = if payment.same_customer {
+                ""
+            } else {
+                " (of another customer)"
+            };
             rows.push(Row {
-                differs: has(comparison, &[DifferenceKind::Payment, DifferenceKind::Payer], Some(&payment.name)),
-                ..self.row(&format!("Payment {}{payer}", payment.name), Some(payment.shop), Some(payment.erp))
+                differs: has(
+                    comparison,
+                    &[DifferenceKind::Payment, DifferenceKind::Payer],
+                    Some(&payment.name),
+                ),
+                ..self.row(
+                    &format!("Payment {}{payer}", payment.name),
+                    Some(payment.shop),
+                    Some(payment.erp),
+                )
             });
         }
         rows
@@ -122,10 +169,16 @@ impl CheckView {
             D::CancelledSale => Some("The sale is cancelled, and the customer has goods."),
             D::NotStopped => Some("The order may not ship, and the ERP ships it."),
             D::NotReleased => Some("The order may ship, and the ERP holds it back."),
-            D::UnsettledReturn => Some("Goods have come back, and are neither refunded nor sent again."),
+            D::UnsettledReturn => {
+                Some("Goods have come back, and are neither refunded nor sent again.")
+            }
             D::Shortfall | D::Excess | D::NetSale | D::Payment | D::Payer => None,
         };
-        comparison.differences.iter().filter_map(|difference| remark(difference.kind)).collect()
+        comparison
+            .differences
+            .iter()
+            .filter_map(|difference| remark(difference.kind))
+            .collect()
     }
 
     /// The two tables, each with its heading.
@@ -138,10 +191,17 @@ impl CheckView {
                 (line.returned, "returned"),
                 (line.open.unwrap_or_default(), "to ship"),
             ]),
-            differs: has(comparison, &[DifferenceKind::Shortfall, DifferenceKind::Excess], Some(&line.name)),
+            differs: has(
+                comparison,
+                &[DifferenceKind::Shortfall, DifferenceKind::Excess],
+                Some(&line.name),
+            ),
             is_result: false,
         };
-        [("Money", self.amounts(comparison)), ("Goods", comparison.lines.iter().map(goods).collect())]
+        [
+            ("Money", self.amounts(comparison)),
+            ("Goods", comparison.lines.iter().map(goods).collect()),
+        ]
     }
 }
 
@@ -155,6 +215,12 @@ fn has(comparison: &Comparison, kinds: &[DifferenceKind], name: Option<&str>) ->
 /// One line of text for each quantity that is not zero.
 fn quantities(all: &[(Decimal, &str)]) -> String {
     let known = all.iter().filter(|(qty, _)| !qty.is_zero());
-    let lines: Vec<String> = known.map(|(qty, what)| format!("{} {what}", qty.normalize())).collect();
-    if lines.is_empty() { "–".to_owned() } else { lines.join("\n") }
+    let lines: Vec<String> = known
+        .map(|(qty, what)| format!("{} {what}", qty.normalize()))
+        .collect();
+    if lines.is_empty() {
+        "–".to_owned()
+    } else {
+        lines.join("\n")
+    }
 }

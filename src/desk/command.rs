@@ -16,13 +16,18 @@ use crate::problem::{Code, Problem};
 /// A JSON object of the non-empty `fields`.
 pub fn object(fields: &[(&str, &str)]) -> Map<String, Value> {
     let filled = fields.iter().filter(|(_, value)| !value.is_empty());
-    filled.map(|(name, value)| ((*name).to_owned(), Value::from(*value))).collect()
+    filled
+        .map(|(name, value)| ((*name).to_owned(), Value::from(*value)))
+        .collect()
 }
 
 /// A request with this body, and a path parameter if the command has one.
 pub fn request(parameter: Option<(&str, &str)>, body: Map<String, Value>) -> CommandRequest {
     CommandRequest {
-        parameters: parameter.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        parameters: parameter
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
         body: Value::Object(body).to_string().into(),
         ..CommandRequest::default()
     }
@@ -35,11 +40,21 @@ pub async fn submit<C: Command + Clone>(
     request: CommandRequest,
 ) -> Result<(), Problem> {
     let key = IdempotencyKey::from_headers(&[key.as_bytes()])?;
-    let request = CommandRequest { trace_id: context.trace_id(), ..request };
-    let response = context.state.service.submit::<C>(&context.who, &key, request).await?.into_stored_response()?;
+    let request = CommandRequest {
+        trace_id: context.trace_id(),
+        ..request
+    };
+    let response = context
+        .state
+        .service
+        .submit::<C>(&context.who, &key, request)
+        .await?
+        .into_stored_response()?;
     match response.rejection() {
         None => Ok(()),
-        Some(problem) if problem.code == Code::InvalidRequest => Err(Problem::new(problem.code, violations(&response))),
+        Some(problem) if problem.code == Code::InvalidRequest => {
+            Err(Problem::new(problem.code, violations(&response)))
+        }
         Some(problem) => Err(problem),
     }
 }
@@ -48,25 +63,61 @@ pub async fn submit<C: Command + Clone>(
 fn violations(response: &StoredResponse) -> String {
     let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
     let describe = |violation: &Value| {
-        let field = violation["pointer"].as_str()?.rsplit('/').find(|part| part.parse::<usize>().is_err())?;
-        Some(format!("Check the field '{field}'. {}", violation["message"].as_str()?))
+        let field = violation["pointer"]
+            .as_str()?
+            .rsplit('/')
+            .find(|part| part.parse::<usize>().is_err())?;
+        Some(format!(
+            "Check the field '{field}'. {}",
+            violation["message"].as_str()?
+        ))
     };
-    body["details"].as_array().into_iter().flatten().filter_map(describe).collect::<Vec<_>>().join(" ")
+    body["details"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(describe)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Retries an operation, but only if it has needed attention `since` that time. The advice that the
 /// operator saw does not hold after another attempt.
-pub async fn retry(context: &DeskContext, key: &str, operation_id: &str, since: &str) -> Result<(), Problem> {
+pub async fn retry(
+    context: &DeskContext,
+    key: &str,
+    operation_id: &str,
+    since: &str,
+) -> Result<(), Problem> {
     let body = object(&[("reason", context.field("reason")), ("since", since)]);
-    submit::<RetryOperation>(context, key, request(Some((OPERATION_ID, operation_id)), body)).await
+    submit::<RetryOperation>(
+        context,
+        key,
+        request(Some((OPERATION_ID, operation_id)), body),
+    )
+    .await
 }
 
 /// Resolves an operation as `delivered` or `abandoned`.
-pub async fn resolve(context: &DeskContext, key: &str, operation_id: &str, outcome: &str) -> Result<(), Problem> {
+pub async fn resolve(
+    context: &DeskContext,
+    key: &str,
+    operation_id: &str,
+    outcome: &str,
+) -> Result<(), Problem> {
     let erp_reference = context.field("erpReference");
     let reason = context.field("reason");
-    let body = object(&[("outcome", outcome), ("erpReference", erp_reference), ("reason", reason)]);
-    submit::<ResolveOperation>(context, key, request(Some((OPERATION_ID, operation_id)), body)).await
+    let body = object(&[
+        ("outcome", outcome),
+        ("erpReference", erp_reference),
+        ("reason", reason),
+    ]);
+    submit::<ResolveOperation>(
+        context,
+        key,
+        request(Some((OPERATION_ID, operation_id)), body),
+    )
+    .await
 }
 
 /// Resolves a shop issue with `again`, `take`, `done` or `accept`.
@@ -93,7 +144,14 @@ pub fn is_settled(result: Result<(), Problem>) -> Result<bool, Problem> {
     match result {
         Ok(()) => Ok(true),
         // Another operator was first.
-        Err(problem) if matches!(problem.code, Code::OperationNotUnresolved | Code::DeliveryNotStuck) => Ok(true),
+        Err(problem)
+            if matches!(
+                problem.code,
+                Code::OperationNotUnresolved | Code::DeliveryNotStuck
+            ) =>
+        {
+            Ok(true)
+        }
         Err(problem) if matches!(problem.status(), 404 | 409) => Ok(false),
         Err(problem) => Err(problem),
     }

@@ -32,11 +32,17 @@ where
     let (first, rest) = next_batch(state).await?;
     let rest = stream::try_unfold(rest, move |rest: Option<S>| async move {
         let Some(rest) = rest else { return Ok(None) };
-        next_batch(rest).await.map(Some).map_err(|problem| io::Error::other(problem.detail))
+        next_batch(rest)
+            .await
+            .map(Some)
+            .map_err(|problem| io::Error::other(problem.detail))
     });
     Ok(HttpResponse::Ok()
         .content_type("text/csv; charset=utf-8")
-        .insert_header((CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")))
+        .insert_header((
+            CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{name}\""),
+        ))
         .streaming(stream::iter([Ok(Bytes::from(head)), Ok(first)]).chain(rest)))
 }
 
@@ -55,10 +61,12 @@ pub fn row_with_numbers(table: &mut String, cells: &[&str], numbers: &[Option<De
         let mut may_begin = true;
         for character in cell.chars() {
             // East Asian locales also treat the full-width forms as the start of a formula.
-            if may_begin && matches!(character, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
+            if may_begin && matches!(character, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠')
+            {
                 table.push('\'');
             }
-            may_begin = matches!(character, ',' | ';' | '|' | '"' | '\'') || (may_begin && character.is_whitespace());
+            may_begin = matches!(character, ',' | ';' | '|' | '"' | '\'')
+                || (may_begin && character.is_whitespace());
             may_begin |= character.is_control();
             table.push(character);
             if character == '"' {
@@ -87,15 +95,26 @@ mod tests {
     #[test]
     fn cells_are_quoted_and_never_formulas() {
         let mut table = String::new();
-        row(&mut table, &["a", "say \"no\"", "=1+1", "+1", "-1", "@a", "a,\nb", ""]);
-        assert_eq!(table, "\"a\",\"say \"\"no\"\"\",\"'=1+1\",\"'+1\",\"'-1\",\"'@a\",\"a,\nb\",\"\"\r\n");
+        row(
+            &mut table,
+            &["a", "say \"no\"", "=1+1", "+1", "-1", "@a", "a,\nb", ""],
+        );
+        assert_eq!(
+            table,
+            "\"a\",\"say \"\"no\"\"\",\"'=1+1\",\"'+1\",\"'-1\",\"'@a\",\"a,\nb\",\"\"\r\n"
+        );
     }
 
     #[test]
     fn formulas_are_escaped_after_every_separator() {
-        for separator in [";", "\t", ",", "|", "\n", "\r\n", "; ", "\"", "\"; \"", "\0"] {
+        for separator in [
+            ";", "\t", ",", "|", "\n", "\r\n", "; ", "\"", "\"; \"", "\0",
+        ] {
             let written = cell(&format!("Eva{separator}=HYPERLINK(1)"));
-            assert!(written.ends_with("'=HYPERLINK(1)"), "{separator:?}: {written}");
+            assert!(
+                written.ends_with("'=HYPERLINK(1)"),
+                "{separator:?}: {written}"
+            );
         }
         for text in ["Anna-Maria", "Smith - Jones", "a@b.example", "1+1=2"] {
             assert_eq!(cell(text), text);

@@ -41,7 +41,11 @@ const BATCH_SIZE: i64 = 100;
 
 /// `GET /desk/differences.csv?from=2027-01-01&to=2027-01-31`.
 pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let begin = Download { window: orders::window(&context)?, verdicts: VERDICTS, context };
+    let begin = Download {
+        window: orders::window(&context)?,
+        verdicts: VERDICTS,
+        context,
+    };
     csv::download("differences.csv", COLUMNS, begin, Download::next_batch).await
 }
 
@@ -60,7 +64,10 @@ impl Download {
         let read = move |db: &mut Db, tenant_id: &TenantId| {
             let mut found = verdicts::list(db, tenant_id, verdict, &window, BATCH_SIZE + 1)?;
             let next = Cursor::cut(&mut found, BATCH_SIZE, Cursor::clone);
-            let ids: Vec<OrderId> = found.into_iter().map(|position| position.id.into()).collect();
+            let ids: Vec<OrderId> = found
+                .into_iter()
+                .map(|position| position.id.into())
+                .collect();
             let mut table = String::new();
             for entry in queries::listed(db, tenant_id, &ids)? {
                 append_order(db, tenant_id, &entry, &mut table)?;
@@ -76,13 +83,24 @@ impl Download {
     }
 }
 
-fn append_order(db: &mut Db, tenant_id: &TenantId, entry: &Entry, table: &mut String) -> Result<(), DbError> {
+fn append_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    entry: &Entry,
+    table: &mut String,
+) -> Result<(), DbError> {
     let check = order_check::of_order(db, tenant_id, &entry.order_id)?;
-    let Some(comparison) = &check.comparison else { return Ok(()) };
-    let Some(row) = order::find(db, tenant_id, &entry.order_id)? else { return Ok(()) };
+    let Some(comparison) = &check.comparison else {
+        return Ok(());
+    };
+    let Some(row) = order::find(db, tenant_id, &entry.order_id)? else {
+        return Ok(());
+    };
     let acceptance = check::acceptance(db, tenant_id, &row, &check)?;
     let documents = comparison.books.iter().flat_map(|books| &books.documents);
-    let numbers: Vec<&str> = documents.filter_map(|document| document.number.as_deref()).collect();
+    let numbers: Vec<&str> = documents
+        .filter_map(|document| document.number.as_deref())
+        .collect();
     let of_order = [
         entry.order_id.as_str(),
         &entry.number,
@@ -92,20 +110,39 @@ fn append_order(db: &mut Db, tenant_id: &TenantId, entry: &Entry, table: &mut St
         &db::rfc3339(entry.created_at),
         &check.checked_at.map(db::rfc3339).unwrap_or_default(),
         check.verdict.as_str(),
-        acceptance.as_ref().map_or("", |decision| decision.client_id.as_str()),
-        acceptance.as_ref().and_then(|decision| decision.reason.as_deref()).unwrap_or_default(),
+        acceptance
+            .as_ref()
+            .map_or("", |decision| decision.client_id.as_str()),
+        acceptance
+            .as_ref()
+            .and_then(|decision| decision.reason.as_deref())
+            .unwrap_or_default(),
     ];
     for difference in &comparison.differences {
-        let is_money =
-            matches!(difference.kind, DifferenceKind::NetSale | DifferenceKind::Payment | DifferenceKind::Payer);
+        let is_money = matches!(
+            difference.kind,
+            DifferenceKind::NetSale | DifferenceKind::Payment | DifferenceKind::Payer
+        );
         let currency = if is_money { row.currency.as_str() } else { "" };
-        let cells = [difference.kind.as_str(), difference.name.as_deref().unwrap_or_default(), currency];
-        let figures = [difference.shop, difference.erp, difference.erp.map(|_| difference.gap())];
+        let cells = [
+            difference.kind.as_str(),
+            difference.name.as_deref().unwrap_or_default(),
+            currency,
+        ];
+        let figures = [
+            difference.shop,
+            difference.erp,
+            difference.erp.map(|_| difference.gap()),
+        ];
         csv::row_with_numbers(table, &[&of_order[..], &cells].concat(), &figures);
     }
     // The figures agree, but something that the shop has done is in neither of them.
     if comparison.differences.is_empty() && check.verdict == Verdict::Differs {
-        csv::row_with_numbers(table, &[&of_order[..], &["open_issue", "", ""]].concat(), &[None; 3]);
+        csv::row_with_numbers(
+            table,
+            &[&of_order[..], &["open_issue", "", ""]].concat(),
+            &[None; 3],
+        );
     }
     Ok(())
 }

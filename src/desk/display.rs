@@ -19,7 +19,11 @@ pub struct DisplayTime(pub db::Timestamp);
 impl fmt::Display for DisplayTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = self.0.format("%-d %b %H:%M UTC");
-        write!(f, r#"<time datetime="{}">{text}</time>"#, db::rfc3339(self.0))
+        write!(
+            f,
+            r#"<time datetime="{}">{text}</time>"#,
+            db::rfc3339(self.0)
+        )
     }
 }
 
@@ -44,9 +48,20 @@ pub fn counted(count: usize, noun: &str) -> String {
 #[must_use]
 pub fn sentence(message: &str) -> String {
     let mut characters = message.trim_end().chars();
-    let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
+    let first: String = characters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .collect();
     let rest = characters.as_str();
-    format!("{first}{rest}{}", if rest.ends_with(['.', '?', '!']) { "" } else { "." })
+    format!(
+        "{first}{rest}{}",
+        if rest.ends_with(['.', '?', '!']) {
+            ""
+        } else {
+            "."
+        }
+    )
 }
 
 /// The lines of a postal address.
@@ -56,12 +71,19 @@ pub fn address_lines(address: &Address) -> Vec<String> {
         let parts: Vec<&str> = parts.iter().filter_map(|part| part.as_deref()).collect();
         parts.join(" ")
     };
-    let mut lines =
-        vec![address.company.clone().unwrap_or_default(), joined([&address.first_name, &address.last_name])];
+    let mut lines = vec![
+        address.company.clone().unwrap_or_default(),
+        joined([&address.first_name, &address.last_name]),
+    ];
     lines.extend(address.lines.iter().cloned());
     lines.push(joined([&address.postal_code, &address.city]));
     lines.push(joined([&address.region, &address.country]));
-    lines.extend(address.pickup_point_id.as_ref().map(|id| format!("Pickup point {id}")));
+    lines.extend(
+        address
+            .pickup_point_id
+            .as_ref()
+            .map(|id| format!("Pickup point {id}")),
+    );
     lines.retain(|line| !line.is_empty());
     lines
 }

@@ -61,11 +61,17 @@ pub fn newest(
 ) -> Result<(Vec<DeadLetterView>, Vec<ShopIssuesView>), DbError> {
     let mut entries = issues::list(db, tenant_id, None, LIMIT)?;
     let no_order = OrderId::default();
-    let ids: Vec<&OrderId> = entries.iter().map(|issue| order_id(issue).unwrap_or(&no_order)).collect();
+    let ids: Vec<&OrderId> = entries
+        .iter()
+        .map(|issue| order_id(issue).unwrap_or(&no_order))
+        .collect();
     let fitting = excerpt::fitting(db, tenant_id, &ids)?;
     entries.truncate(fitting);
     let (messages, from_shop) = issues::split(entries);
-    Ok((dead_letter_view::read(db, tenant_id, messages, gateways)?, shop_view::read(db, tenant_id, from_shop)?))
+    Ok((
+        dead_letter_view::read(db, tenant_id, messages, gateways)?,
+        shop_view::read(db, tenant_id, from_shop)?,
+    ))
 }
 
 fn order_id(entry: &OpenIssue) -> Option<&OrderId> {
@@ -90,7 +96,9 @@ fn grouped<T>(items: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<Vec<T>> {
 impl Page {
     fn title(group: &[DeadLetterView]) -> String {
         match &group[0].dead_letter.unmapped {
-            Some(source @ Source::Tax(_)) => format!("The ERP needs a tax for the {}", source.label()),
+            Some(source @ Source::Tax(_)) => {
+                format!("The ERP needs a tax for the {}", source.label())
+            }
             Some(source) => format!("The ERP needs a product for {}", source.label()),
             None => group[0].summary(),
         }

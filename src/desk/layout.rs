@@ -32,16 +32,34 @@ pub struct Layout {
 const NOTICES: &[(&str, &str)] = &[
     ("retry", "Retry scheduled. This page updates automatically."),
     ("resolve", "Resolved, and recorded in the audit log."),
-    ("cancel", "The order is cancelled, or its cancellation is being sent to the ERP."),
-    ("recheck", "The order is being checked again. This page updates automatically."),
-    ("retries", "Retries scheduled. An issue that fails again will reappear here."),
+    (
+        "cancel",
+        "The order is cancelled, or its cancellation is being sent to the ERP.",
+    ),
+    (
+        "recheck",
+        "The order is being checked again. This page updates automatically.",
+    ),
+    (
+        "retries",
+        "Retries scheduled. An issue that fails again will reappear here.",
+    ),
     ("closed", "Closed, and recorded in the audit log."),
-    ("partly", "Done in part. The remaining issues need a decision of their own."),
+    (
+        "partly",
+        "Done in part. The remaining issues need a decision of their own.",
+    ),
     ("nothing", "No open issue was selected."),
-    ("map", "Mapping saved. The orders that waited for it are being resent."),
+    (
+        "map",
+        "Mapping saved. The orders that waited for it are being resent.",
+    ),
     ("saved", "Mapping saved."),
     ("unmap", "Mapping removed."),
-    ("address", "Address saved. The history shows when the ERP has it."),
+    (
+        "address",
+        "Address saved. The history shows when the ERP has it.",
+    ),
     ("money", "Recorded. The history shows when the ERP has it."),
     ("pause", "Paused. It stays so until someone resumes it."),
     ("resume", "Resumed."),
@@ -49,7 +67,14 @@ const NOTICES: &[(&str, &str)] = &[
 
 impl Layout {
     /// The layout of the page at the URL `here`, with the query parameters `q` and `done`.
-    pub fn new(who: &Principal, here: &str, q: &str, done: &str, now: db::Timestamp, issue_count: i64) -> Layout {
+    pub fn new(
+        who: &Principal,
+        here: &str,
+        q: &str,
+        done: &str,
+        now: db::Timestamp,
+        issue_count: i64,
+    ) -> Layout {
         Layout {
             assets_version: super::assets::VERSION.as_str(),
             who: who.client_id.clone(),
@@ -60,7 +85,10 @@ impl Layout {
             now,
             q: q.to_owned(),
             here: without_done(here),
-            notice: NOTICES.iter().find(|(name, _)| *name == done).map(|(_, text)| *text),
+            notice: NOTICES
+                .iter()
+                .find(|(name, _)| *name == done)
+                .map(|(_, text)| *text),
         }
     }
 
@@ -72,7 +100,11 @@ impl Layout {
     /// Whether the page belongs to this section of the navigation.
     pub fn is_in(&self, part: &str) -> bool {
         let path = self.here.split('?').next().unwrap_or_default();
-        path == part || (part != "/desk" && path.strip_prefix(part).is_some_and(|rest| rest.starts_with('/')))
+        path == part
+            || (part != "/desk"
+                && path
+                    .strip_prefix(part)
+                    .is_some_and(|rest| rest.starts_with('/')))
     }
 
     /// Whether this is a list page other than the first.
@@ -88,9 +120,18 @@ pub fn new_key() -> String {
 
 /// Removes the parameter `done` from a URL.
 fn without_done(path: &str) -> String {
-    let Some((path, query)) = path.split_once('?') else { return path.to_owned() };
-    let rest: Vec<&str> = query.split('&').filter(|field| !field.starts_with("done=")).collect();
-    if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
+    let Some((path, query)) = path.split_once('?') else {
+        return path.to_owned();
+    };
+    let rest: Vec<&str> = query
+        .split('&')
+        .filter(|field| !field.starts_with("done="))
+        .collect();
+    if rest.is_empty() {
+        path.to_owned()
+    } else {
+        format!("{path}?{}", rest.join("&"))
+    }
 }
 
 /// Sets the parameter `done` of a URL, which selects the flash message.
@@ -107,6 +148,9 @@ mod tests {
     #[test]
     fn filters_survive_an_action() {
         assert_eq!(with_done("/desk/stuck", "retry"), "/desk/stuck?done=retry");
-        assert_eq!(with_done("/desk/stuck?cause=a&done=cancel", "retry"), "/desk/stuck?cause=a&done=retry");
+        assert_eq!(
+            with_done("/desk/stuck?cause=a&done=cancel", "retry"),
+            "/desk/stuck?cause=a&done=retry"
+        );
     }
 }

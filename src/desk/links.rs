@@ -32,16 +32,23 @@ pub struct Sites {
 impl Sites {
     /// Loads the tenant's shops and the kind of its ERP.
     pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<Sites, DbError> {
-        let driver = connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| connectors::driver(&erp.kind));
+        let driver = connection::find(db, tenant_id, Destination::Erp)?
+            .and_then(|erp| connectors::driver(&erp.kind));
         let erp_has_links = driver.is_some_and(|driver| driver.has_links());
-        Ok(Sites { shops: shop::of_tenant(db, tenant_id)?, erp_has_links })
+        Ok(Sites {
+            shops: shop::of_tenant(db, tenant_id)?,
+            erp_has_links,
+        })
     }
 
     /// The links of an order. `may_be_in_erp` adds the ERP's even if the order has no number there.
     pub fn links(&self, order: &Entry, may_be_in_erp: bool) -> Links {
         let has_page = self.erp_has_links && (may_be_in_erp || order.erp_reference.is_some());
         Links {
-            shop: order.external_order_id.as_ref().and_then(|id| self.in_shop(&order.channel, id)),
+            shop: order
+                .external_order_id
+                .as_ref()
+                .and_then(|id| self.in_shop(&order.channel, id)),
             erp: has_page.then(|| format!("{}/erp", order_path(&order.order_id))),
         }
     }
@@ -68,12 +75,19 @@ pub fn order_path(order_id: &OrderId) -> String {
 /// ERP's internal id, which is looked up now.
 pub async fn open_in_erp(context: DeskContext) -> Result<HttpResponse, Problem> {
     let order_id = OrderId::from(context.parameter());
-    let row = context.read(move |db, tenant_id| order::find(db, tenant_id, &order_id)).await?;
+    let row = context
+        .read(move |db, tenant_id| order::find(db, tenant_id, &order_id))
+        .await?;
     let row = row.ok_or_else(order::not_found)?;
-    let page = remote::ask_erp(&context, async |gateway| gateway.link(&row.reference).await).await?;
-    let page = page.map_err(|error| Problem::unavailable(format!("The ERP could not be asked: {error}"), 5))?;
+    let page =
+        remote::ask_erp(&context, async |gateway| gateway.link(&row.reference).await).await?;
+    let page = page
+        .map_err(|error| Problem::unavailable(format!("The ERP could not be asked: {error}"), 5))?;
     let missing = || {
-        let detail = format!("The ERP does not show an order with the reference {} at the moment.", row.reference);
+        let detail = format!(
+            "The ERP does not show an order with the reference {} at the moment.",
+            row.reference
+        );
         Problem::new(Code::OrderNotFound, detail)
     };
     Ok(redirect(page.ok_or_else(missing)?.as_str()))

@@ -64,7 +64,12 @@ impl Form {
     }
 
     fn button(&self) -> String {
-        match self.waiting.iter().filter(|issue| issue.safety.is_safe()).count() {
+        match self
+            .waiting
+            .iter()
+            .filter(|issue| issue.safety.is_safe())
+            .count()
+        {
             0 => "Save mapping".to_owned(),
             count => format!("Save and resend {}", counted(count, "order")),
         }
@@ -74,7 +79,10 @@ impl Form {
 /// `GET /desk/mappings`.
 pub async fn list(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (layout, stored) = context.read_with_layout(stored).await?;
-    let mappings = stored.all().map(|(source, target)| (source, target.to_owned())).collect();
+    let mappings = stored
+        .all()
+        .map(|(source, target)| (source, target.to_owned()))
+        .collect();
     Ok(html(&List { layout, mappings }))
 }
 
@@ -87,24 +95,50 @@ pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
     let wanted = source.clone();
     let read = context.read_with_layout(move |db, tenant_id| {
         let waiting = waiting_for(db, tenant_id, &wanted, &gateways)?;
-        let order = waiting.first().map(|issue| queries::order(db, tenant_id, &issue.order.order_id)).transpose()?;
-        let mut lines = order.flatten().into_iter().flat_map(|(_, order)| order.items);
+        let order = waiting
+            .first()
+            .map(|issue| queries::order(db, tenant_id, &issue.order.order_id))
+            .transpose()?;
+        let mut lines = order
+            .flatten()
+            .into_iter()
+            .flat_map(|(_, order)| order.items);
         let line = lines.find(|line| Source::of_line(line).as_ref() == Some(&wanted));
-        Ok((waiting, line, stored(db, tenant_id)?.get(&wanted).map(str::to_owned)))
+        Ok((
+            waiting,
+            line,
+            stored(db, tenant_id)?.get(&wanted).map(str::to_owned),
+        ))
     });
     let (layout, (waiting, line, current)) = read.await?;
-    let options = line.as_ref().and_then(attributes).unwrap_or_default().replace('\n', ", ");
+    let options = line
+        .as_ref()
+        .and_then(attributes)
+        .unwrap_or_default()
+        .replace('\n', ", ");
     let sold_as = line.and_then(|line| line.name).unwrap_or_default();
 
     let typed = context.values("search").next();
     // A shop appends the variant to the product's name, as in "Mug - blue".
-    let mut search = typed.or_else(|| sold_as.split(" - ").next()).unwrap_or_default().to_owned();
+    let mut search = typed
+        .or_else(|| sold_as.split(" - ").next())
+        .unwrap_or_default()
+        .to_owned();
     let mut candidates = find_candidates(&context, &source, &search).await?;
     if typed.is_none() && !search.is_empty() && candidates.as_ref().is_ok_and(Vec::is_empty) {
         search.clear();
         candidates = find_candidates(&context, &source, &search).await?;
     }
-    Ok(html(&Form { layout, source, sold_as, options, current, waiting, search, candidates }))
+    Ok(html(&Form {
+        layout,
+        source,
+        sold_as,
+        options,
+        current,
+        waiting,
+        search,
+        candidates,
+    }))
 }
 
 async fn find_candidates(
@@ -112,7 +146,10 @@ async fn find_candidates(
     source: &Source,
     search: &str,
 ) -> Result<Result<Vec<Candidate>, String>, Problem> {
-    remote::ask_erp(context, async |gateway| gateway.candidates(source, search).await).await
+    remote::ask_erp(context, async |gateway| {
+        gateway.candidates(source, search).await
+    })
+    .await
 }
 
 /// `POST /desk/mappings`. Without a `target` it removes the mapping. Each waiting message is resent by
@@ -125,13 +162,16 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
         ("target", target),
         ("reason", context.field("reason")),
     ]);
-    command::submit::<SetMapping>(&context, context.field("key"), command::request(None, body)).await?;
+    command::submit::<SetMapping>(&context, context.field("key"), command::request(None, body))
+        .await?;
     if target.is_empty() {
         return Ok(redirect(&with_done("/desk/mappings", "unmap")));
     }
 
     let gateways = context.gateways();
-    let waiting = context.read(move |db, tenant_id| waiting_for(db, tenant_id, &source, &gateways)).await?;
+    let waiting = context
+        .read(move |db, tenant_id| waiting_for(db, tenant_id, &source, &gateways))
+        .await?;
     if waiting.is_empty() {
         return Ok(redirect(&with_done("/desk/mappings", "saved")));
     }
@@ -140,19 +180,28 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
     for issue in waiting.iter().rev() {
         let id = &issue.dead_letter.operation_id;
         let since = issue.seen_at();
-        is_complete &=
-            issue.safety.is_safe() && is_settled(command::retry(&context, &key_for(&context, id), id, &since).await)?;
+        is_complete &= issue.safety.is_safe()
+            && is_settled(command::retry(&context, &key_for(&context, id), id, &since).await)?;
     }
-    Ok(redirect(&with_done("/desk/stuck", if is_complete { "map" } else { "partly" })))
+    Ok(redirect(&with_done(
+        "/desk/stuck",
+        if is_complete { "map" } else { "partly" },
+    )))
 }
 
 fn source_of(context: &DeskContext) -> Result<Source, Problem> {
-    let unknown = || Problem::new(Code::InvalidParameter, "Only a SKU, a kind of line or a tax can be mapped.");
+    let unknown = || {
+        Problem::new(
+            Code::InvalidParameter,
+            "Only a SKU, a kind of line or a tax can be mapped.",
+        )
+    };
     Source::from_text(context.field("source")).ok_or_else(unknown)
 }
 
 fn stored(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
-    connection::find(db, tenant_id, Destination::Erp)?.map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
+    connection::find(db, tenant_id, Destination::Erp)?
+        .map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
 }
 
 /// Every issue whose last attempt lacked this mapping, newest first.
@@ -166,8 +215,13 @@ fn waiting_for(
     let mut after = None;
     loop {
         let mut batch = dead_letters::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
-        let Some(last) = batch.last() else { return Ok(waiting) };
-        after = Some(DeadLetterCursor { since: last.since, operation_id: last.operation_id.clone() });
+        let Some(last) = batch.last() else {
+            return Ok(waiting);
+        };
+        after = Some(DeadLetterCursor {
+            since: last.since,
+            operation_id: last.operation_id.clone(),
+        });
         batch.retain(|dead_letter| dead_letter.unmapped.as_ref() == Some(source));
         waiting.extend(dead_letter_view::read(db, tenant_id, batch, gateways)?);
     }

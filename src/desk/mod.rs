@@ -64,10 +64,22 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .route("/orders/{orderId}/address", request::page(address::edit))
             .route("/orders/{orderId}/address", request::form(address::save))
             .route("/orders/{orderId}/cancel", request::form(actions::cancel))
-            .route("/orders/{orderId}/money", request::form(actions::record_money))
-            .route("/operations/{operationId}/retry", request::form(actions::retry))
-            .route("/operations/{operationId}/resolve", request::form(actions::resolve))
-            .route("/deliveries/{deliveryId}/resolve", request::form(actions::resolve_shop_issue))
+            .route(
+                "/orders/{orderId}/money",
+                request::form(actions::record_money),
+            )
+            .route(
+                "/operations/{operationId}/retry",
+                request::form(actions::retry),
+            )
+            .route(
+                "/operations/{operationId}/resolve",
+                request::form(actions::resolve),
+            )
+            .route(
+                "/deliveries/{deliveryId}/resolve",
+                request::form(actions::resolve_shop_issue),
+            )
             .route("/mappings", request::page(mapping::list))
             .route("/mappings", request::form(mapping::save))
             .route("/mappings/edit", request::page(mapping::edit))

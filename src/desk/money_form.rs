@@ -27,16 +27,25 @@ impl MoneyForm {
             max,
             step: Decimal::new(1, digits),
         };
-        let payable = balance.payable().filter(|_| !balance.paid.is_zero() && ledger.state.takes_payments());
+        let payable = balance
+            .payable()
+            .filter(|_| !balance.paid.is_zero() && ledger.state.takes_payments());
         let forms = [
             form(true, ledger.payment_due(), payable.unwrap_or_default()),
             form(false, ledger.refund_due(), balance.net_paid()),
         ];
-        forms.into_iter().filter(|form| form.max > Decimal::ZERO).collect()
+        forms
+            .into_iter()
+            .filter(|form| form.max > Decimal::ZERO)
+            .collect()
     }
 
     /// Its heading.
     pub fn title(&self) -> &'static str {
-        if self.is_payment { "Record a further payment" } else { "Record money returned outside the shop" }
+        if self.is_payment {
+            "Record a further payment"
+        } else {
+            "Record money returned outside the shop"
+        }
     }
 }

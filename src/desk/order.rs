@@ -102,19 +102,36 @@ impl Delay {
 impl Transaction {
     fn of(event: &Event, ledger: &Ledger) -> Option<Transaction> {
         let (kind, details, amount) = match &event.data {
-            EventData::Payment { payment, .. } => {
-                ("Payment", [Some(&payment.method), payment.reference.as_ref()], payment.amount)
+            EventData::Payment { payment, .. } => (
+                "Payment",
+                [Some(&payment.method), payment.reference.as_ref()],
+                payment.amount,
+            ),
+            EventData::Refund { refund, .. } => {
+                ("Refund", [refund.reason.as_ref(), None], -refund.amount)
             }
-            EventData::Refund { refund, .. } => ("Refund", [refund.reason.as_ref(), None], -refund.amount),
             _ => return None,
         };
-        let detail = details.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let detail = details
+            .into_iter()
+            .flatten()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
         let entry = match &event.data {
             EventData::Refund { refund_id, .. } => ledger.refund(refund_id),
             _ => None,
         };
-        let repaid = entry.map(|entry| entry.split.repaid).filter(|repaid| !repaid.is_zero());
-        Some(Transaction { at: DisplayTime(event.at), kind, detail, amount, repaid })
+        let repaid = entry
+            .map(|entry| entry.split.repaid)
+            .filter(|repaid| !repaid.is_zero());
+        Some(Transaction {
+            at: DisplayTime(event.at),
+            kind,
+            detail,
+            amount,
+            repaid,
+        })
     }
 }
 
@@ -123,7 +140,9 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let order_id = OrderId::from(context.parameter());
     let gateways = context.gateways();
     let page = context.build_page(move |db, tenant_id, layout| {
-        Ok(read(db, tenant_id, &order_id, layout, &gateways)?.as_ref().map(render))
+        Ok(read(db, tenant_id, &order_id, layout, &gateways)?
+            .as_ref()
+            .map(render))
     });
     page.await?.map(ok).ok_or_else(order::not_found)
 }
@@ -135,37 +154,63 @@ fn read(
     layout: Layout,
     gateways: &Gateways,
 ) -> Result<Option<Page>, DbError> {
-    let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
-    let Some(row) = order::find(db, tenant_id, order_id)? else { return Ok(None) };
+    let Some(events) = history::of_order(db, tenant_id, order_id)? else {
+        return Ok(None);
+    };
+    let Some(row) = order::find(db, tenant_id, order_id)? else {
+        return Ok(None);
+    };
     let ledger = ledger::load(db, tenant_id, &row)?;
-    let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else { return Ok(None) };
+    let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else {
+        return Ok(None);
+    };
     let mut found = dead_letters::of_order(db, tenant_id, order_id)?;
     let rest = found.split_off(found.len().min(MAX_ISSUES));
-    found.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
+    found.extend(
+        rest.into_iter()
+            .filter(|one| one.operation_id == row.operation_id),
+    );
     let mut dead_letters = dead_letter_view::read(db, tenant_id, found, gateways)?;
     let mut from_shop = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
-    let has_waiting_money = entry.is_undecided && take_waiting_money(&mut dead_letters, &mut from_shop);
+    let has_waiting_money =
+        entry.is_undecided && take_waiting_money(&mut dead_letters, &mut from_shop);
 
-    let may_be_in_erp = dead_letters.iter().any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
+    let may_be_in_erp = dead_letters
+        .iter()
+        .any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
     let may_change = layout.may_write && ledger.state.is_active();
     let takes_address = match row.status {
-        Status::Confirmed => connectors::capabilities(db, tenant_id)?.amends && row.fulfilment != Fulfilment::Shipped,
+        Status::Confirmed => {
+            connectors::capabilities(db, tenant_id)?.amends && row.fulfilment != Fulfilment::Shipped
+        }
         _ => !may_be_in_erp && row.fulfilment == Fulfilment::Open,
     };
     let erp = connection::find(db, tenant_id, Destination::Erp)?;
     Ok(Some(Page {
         links: Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp),
         headline: headline(&entry, &dead_letters, &events),
-        delay: (entry.status == Status::Accepted && dead_letters.is_empty()).then(|| Delay::of(erp)).flatten(),
+        delay: (entry.status == Status::Accepted && dead_letters.is_empty())
+            .then(|| Delay::of(erp))
+            .flatten(),
         shop_issues: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
         badges: Badges::of(&ledger),
         check: CheckView::read(db, tenant_id, &row, &ledger)?,
         stop: stop(&ledger),
         may_cancel: may_change && row.fulfilment == Fulfilment::Open,
         may_correct: may_change && takes_address && row.erased_at.is_none(),
-        totals: totals::of(&ledger.order).into_iter().chain(totals::of_balance(&ledger.balance())).collect(),
-        transactions: events.iter().filter_map(|event| Transaction::of(event, &ledger)).collect(),
-        money_forms: if layout.may_decide { MoneyForm::all(&ledger) } else { Vec::new() },
+        totals: totals::of(&ledger.order)
+            .into_iter()
+            .chain(totals::of_balance(&ledger.balance()))
+            .collect(),
+        transactions: events
+            .iter()
+            .filter_map(|event| Transaction::of(event, &ledger))
+            .collect(),
+        money_forms: if layout.may_decide {
+            MoneyForm::all(&ledger)
+        } else {
+            Vec::new()
+        },
         lines: timeline::lines(events),
         layout,
         entry,
@@ -177,20 +222,34 @@ fn read(
 }
 
 /// Removes the issues that only wait for the order, and returns whether there were any.
-fn take_waiting_money(dead_letters: &mut Vec<DeadLetterView>, from_shop: &mut Option<ShopIssues>) -> bool {
-    let messages = dead_letters.extract_if(.., |issue| issue.waits_for_order()).count();
-    let payment =
-        from_shop.take_if(|open| open.issues.iter().all(|issue| issue.code == IssueCode::PaymentAwaitingOrder));
+fn take_waiting_money(
+    dead_letters: &mut Vec<DeadLetterView>,
+    from_shop: &mut Option<ShopIssues>,
+) -> bool {
+    let messages = dead_letters
+        .extract_if(.., |issue| issue.waits_for_order())
+        .count();
+    let payment = from_shop.take_if(|open| {
+        open.issues
+            .iter()
+            .all(|issue| issue.code == IssueCode::PaymentAwaitingOrder)
+    });
     messages > 0 || payment.is_some()
 }
 
 fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[Event]) -> Headline {
     let arrival = timeline::arrival(events).map(DisplayTime);
-    let named = entry.erp_reference.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
+    let named = entry
+        .erp_reference
+        .as_ref()
+        .map(|name| format!(" as {name}"))
+        .unwrap_or_default();
     let has_issue = dead_letters.iter().any(DeadLetterView::is_for_erp);
     let (text, since) = match entry.status {
         Status::Confirmed => (format!("The ERP has it{named}"), arrival),
-        Status::Accepted | Status::Rejected if has_issue => ("Waiting for your decision".to_owned(), None),
+        Status::Accepted | Status::Rejected if has_issue => {
+            ("Waiting for your decision".to_owned(), None)
+        }
         Status::Accepted => ("Being sent to the ERP".to_owned(), Some(entry.created())),
         Status::Rejected => ("Not in the ERP: delivery was abandoned".to_owned(), None),
         Status::Cancelling => (format!("Being cancelled in the ERP{named}"), None),
@@ -216,12 +275,19 @@ impl Page {
     /// Formats an amount in the order's currency.
     fn money(&self, amount: &Decimal) -> String {
         let currency = Currency::from_code(&self.ledger.order.currency);
-        currency.map_or_else(|| amount.to_string(), |currency| currency.format_amount(*amount))
+        currency.map_or_else(
+            || amount.to_string(),
+            |currency| currency.format_amount(*amount),
+        )
     }
 
     /// Whether any line has a unit price. WooCommerce sends only totals.
     fn has_prices(&self) -> bool {
-        self.ledger.order.items.iter().any(|line| line.unit_price.is_some())
+        self.ledger
+            .order
+            .items
+            .iter()
+            .any(|line| line.unit_price.is_some())
     }
 
     /// What has become of a product line, such as `2 shipped` and `1 open`. Empty if nothing has.
@@ -237,28 +303,56 @@ impl Page {
             (goods.credited, "credited"),
             (self.ledger.left_to_ship(&goods), "open"),
         ];
-        all.iter().filter(|(qty, _)| !qty.is_zero()).map(|(qty, what)| format!("{} {what}", qty.normalize())).collect()
+        all.iter()
+            .filter(|(qty, _)| !qty.is_zero())
+            .map(|(qty, what)| format!("{} {what}", qty.normalize()))
+            .collect()
     }
 
     /// What a parcel contains, such as `2 × Mug, 1 × Tea`.
     fn contents(&self, shipment: &Shipment) -> String {
         let item = |item: &crate::store::shipment::ShippedLine| {
-            let line = self.ledger.order.items.iter().find(|line| line.line_id.as_ref() == Some(&item.line_id));
-            format!("{} × {}", item.qty.normalize(), line.map_or(item.line_id.as_str(), Page::line_name))
+            let line = self
+                .ledger
+                .order
+                .items
+                .iter()
+                .find(|line| line.line_id.as_ref() == Some(&item.line_id));
+            format!(
+                "{} × {}",
+                item.qty.normalize(),
+                line.map_or(item.line_id.as_str(), Page::line_name)
+            )
         };
-        shipment.items.iter().map(item).collect::<Vec<_>>().join(", ")
+        shipment
+            .items
+            .iter()
+            .map(item)
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     /// Each address with its heading and its `kind` in the form that corrects it.
     fn addresses(&self) -> [(&'static str, &'static str, Option<&Address>); 2] {
         [
-            ("Shipping address", "shipping", self.ledger.order.shipping_address.as_ref()),
-            ("Billing address", "billing", self.ledger.order.billing_address.as_ref()),
+            (
+                "Shipping address",
+                "shipping",
+                self.ledger.order.shipping_address.as_ref(),
+            ),
+            (
+                "Billing address",
+                "billing",
+                self.ledger.order.billing_address.as_ref(),
+            ),
         ]
     }
 
     /// The display name of an order line.
     fn line_name(line: &OrderLine) -> &str {
-        line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str())
+        line.name
+            .as_deref()
+            .or(line.sku.as_deref())
+            .unwrap_or(line.kind.as_str())
     }
 }

@@ -59,16 +59,38 @@ struct Select {
 }
 
 fn selects(context: &DeskContext) -> [Select; 4] {
-    fn options<T: Copy + ToString>(all: &[T], badge: fn(T) -> badge::Badge) -> Vec<(String, &'static str)> {
-        all.iter().map(|value| (value.to_string(), badge(*value).1)).collect()
+    fn options<T: Copy + ToString>(
+        all: &[T],
+        badge: fn(T) -> badge::Badge,
+    ) -> Vec<(String, &'static str)> {
+        all.iter()
+            .map(|value| (value.to_string(), badge(*value).1))
+            .collect()
     }
     let all = [
         ("status", "Status", options(Status::ALL, badge::of_status)),
-        ("payment", "Payment", options(PaymentStatus::ALL, badge::of_payment)),
-        ("shipping", "Shipping", options(Fulfilment::ALL, badge::of_fulfilment)),
-        ("verdict", "Shop and ERP", options(Verdict::ALL, badge::of_verdict)),
+        (
+            "payment",
+            "Payment",
+            options(PaymentStatus::ALL, badge::of_payment),
+        ),
+        (
+            "shipping",
+            "Shipping",
+            options(Fulfilment::ALL, badge::of_fulfilment),
+        ),
+        (
+            "verdict",
+            "Shop and ERP",
+            options(Verdict::ALL, badge::of_verdict),
+        ),
     ];
-    all.map(|(name, label, options)| Select { name, label, options, selected: context.field(name).to_owned() })
+    all.map(|(name, label, options)| Select {
+        name,
+        label,
+        options,
+        selected: context.field(name).to_owned(),
+    })
 }
 
 /// The length of a date such as 2026-12-17.
@@ -81,7 +103,9 @@ const LAST: db::Timestamp = match NaiveDate::from_ymd_opt(9999, 12, 31) {
 };
 
 /// The query parameters that filter the list.
-const FILTERS: [&str; 8] = ["q", "status", "payment", "shipping", "verdict", "channel", "from", "to"];
+const FILTERS: [&str; 8] = [
+    "q", "status", "payment", "shipping", "verdict", "channel", "from", "to",
+];
 
 /// `GET /desk/orders`. A search with a single match redirects to that order.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
@@ -90,8 +114,14 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         let page = criteria.page(db, tenant_id, LIMIT)?;
         let orders = queries::listed(db, tenant_id, &page.ids)?;
         let flagged = queries::needing_attention(db, tenant_id, &orders)?;
-        let needs_reindex = criteria.filter.payment.is_some() && debts::needs_backfill(db, tenant_id)?;
-        Ok((flagged, queries::with_badges(db, tenant_id, orders)?, page.next, needs_reindex))
+        let needs_reindex =
+            criteria.filter.payment.is_some() && debts::needs_backfill(db, tenant_id)?;
+        Ok((
+            flagged,
+            queries::with_badges(db, tenant_id, orders)?,
+            page.next,
+            needs_reindex,
+        ))
     };
     let (layout, (flagged, orders, next, needs_reindex)) = context.read_with_layout(read).await?;
     if let [(only, _)] = orders.as_slice()
@@ -122,12 +152,20 @@ pub fn window(context: &DeskContext) -> Result<Window, Problem> {
     // covers that date in every time zone.
     let bound = |name: &str, time: &str, anywhere: &str| {
         let read = |text: &str| {
-            let wrong = || Problem::new(Code::InvalidParameter, format!("'{name}' must be a date such as 2026-12-17."));
+            let wrong = || {
+                Problem::new(
+                    Code::InvalidParameter,
+                    format!("'{name}' must be a date such as 2026-12-17."),
+                )
+            };
             let (day, offset) = text.split_at_checked(DAY).ok_or_else(wrong)?;
             let offset = if offset.is_empty() { anywhere } else { offset };
             parse_timestamp(&format!("{day}T{time}{offset}")).ok_or_else(wrong)
         };
-        Some(context.field(name)).filter(|text| !text.is_empty()).map(read).transpose()
+        Some(context.field(name))
+            .filter(|text| !text.is_empty())
+            .map(read)
+            .transpose()
     };
     Ok(Window {
         from: bound("from", "00:00:00", "+14:00")?,
@@ -146,7 +184,8 @@ struct Criteria {
 
 impl Criteria {
     fn of(context: &DeskContext) -> Result<Criteria, Problem> {
-        let text = |name: &str| Some(context.field(name).to_owned()).filter(|text| !text.is_empty());
+        let text =
+            |name: &str| Some(context.field(name).to_owned()).filter(|text| !text.is_empty());
         let Window { from, to, after } = window(context)?;
         let filter = Filter {
             status: Status::from_text(context.field("status")),
@@ -159,19 +198,47 @@ impl Criteria {
             after,
             ..Filter::default()
         };
-        Ok(Criteria { q: text("q"), filter })
+        Ok(Criteria {
+            q: text("q"),
+            filter,
+        })
     }
 
     fn page(&self, db: &mut Db, tenant_id: &TenantId, limit: i64) -> Result<search::Page, DbError> {
-        let ids = self.q.as_ref().map(|q| search::orders(db, tenant_id, q, Keys::OfTenant)).transpose()?;
-        search::page(db, tenant_id, &Filter { ids, ..self.filter.clone() }, limit)
+        let ids = self
+            .q
+            .as_ref()
+            .map(|q| search::orders(db, tenant_id, q, Keys::OfTenant))
+            .transpose()?;
+        search::page(
+            db,
+            tenant_id,
+            &Filter {
+                ids,
+                ..self.filter.clone()
+            },
+            limit,
+        )
     }
 }
 
 /// `GET /desk/orders.csv`: streams the newest matching orders, at the pace of the client.
 pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let begin = Download { criteria: Criteria::of(&context)?, left: MAX_EXPORT, context };
-    let columns = ["order", "number", "customer", "channel", "status", "erpReference", "total", "createdAt"];
+    let begin = Download {
+        criteria: Criteria::of(&context)?,
+        left: MAX_EXPORT,
+        context,
+    };
+    let columns = [
+        "order",
+        "number",
+        "customer",
+        "channel",
+        "status",
+        "erpReference",
+        "total",
+        "createdAt",
+    ];
     csv::download("orders.csv", &columns, begin, Download::next_batch).await
 }
 
@@ -197,8 +264,13 @@ impl Download {
         for order in &orders {
             let erp_reference = order.erp_reference.as_deref();
             let created_at = db::rfc3339(order.created_at);
-            let names =
-                [order.order_id.as_str(), &order.number, &order.customer, &order.channel, order.status.as_str()];
+            let names = [
+                order.order_id.as_str(),
+                &order.number,
+                &order.customer,
+                &order.channel,
+                order.status.as_str(),
+            ];
             let rest = [erp_reference.unwrap_or_default(), &order.total, &created_at];
             csv::row(&mut table, &[&names[..], &rest].concat());
         }
@@ -211,8 +283,12 @@ impl Download {
 
 /// The request's filters as a query string, without the cursor.
 fn filters(context: &DeskContext) -> String {
-    let filled = FILTERS.iter().map(|name| (name, context.field(name))).filter(|(_, value)| !value.is_empty());
-    let pairs: Vec<String> =
-        filled.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))).collect();
+    let filled = FILTERS
+        .iter()
+        .map(|name| (name, context.field(name)))
+        .filter(|(_, value)| !value.is_empty());
+    let pairs: Vec<String> = filled
+        .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC)))
+        .collect();
     pairs.join("&")
 }

@@ -68,8 +68,16 @@ struct Series {
 impl Series {
     /// `max` is the count at the chart's full height.
     fn new(counts: &[i64], max: i64) -> Series {
-        let figures = counts.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        Series { columns: columns(counts, max), figures, orders: counts.iter().sum() }
+        let figures = counts
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
+        Series {
+            columns: columns(counts, max),
+            figures,
+            orders: counts.iter().sum(),
+        }
     }
 }
 
@@ -97,9 +105,14 @@ struct OverviewData {
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (layout, mut found) = context.read_with_layout(read).await?;
     let now = layout.now;
-    found.connections.retain(|connection| connection.state != State::NotUsed);
+    found
+        .connections
+        .retain(|connection| connection.state != State::NotUsed);
     found.delivery_times.sort_unstable();
-    let erp = found.connections.iter().find(|connection| connection.id == ConnectionId::Outgoing(Destination::Erp));
+    let erp = found
+        .connections
+        .iter()
+        .find(|connection| connection.id == ConnectionId::Outgoing(Destination::Erp));
     let top = axis_top(found.hourly.iter().copied().max().unwrap_or_default());
     Ok(html(&Page {
         sentence: sentence(found.tally.count, &found.connections),
@@ -107,13 +120,23 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         backlog: erp.and_then(|erp| erp.backlog).unwrap_or_default(),
         connections: found.connections,
         oldest: found.tally.oldest.map(|oldest| span(now - oldest)),
-        median_delivery_time: found.delivery_times.get(found.delivery_times.len() / 2).copied().map(span),
+        median_delivery_time: found
+            .delivery_times
+            .get(found.delivery_times.len() / 2)
+            .copied()
+            .map(span),
         total: Series::new(&found.hourly, top),
         top,
         channels: found.channels,
         axis: hours(now).step_by(6).map(DisplayTime).collect(),
-        waiting: Histogram::of("Pending messages, by age", found.waiting.into_iter().map(|since| now - since)),
-        delivery_times: Histogram::of("Delivery time to the ERP, last 24 hours", found.delivery_times.into_iter()),
+        waiting: Histogram::of(
+            "Pending messages, by age",
+            found.waiting.into_iter().map(|since| now - since),
+        ),
+        delivery_times: Histogram::of(
+            "Delivery time to the ERP, last 24 hours",
+            found.delivery_times.into_iter(),
+        ),
         layout,
     }))
 }
@@ -126,11 +149,17 @@ fn sentence(issues: i64, connections: &[Health]) -> String {
         (false, false) => None,
     };
     let issues = match issues {
-        0 => return connection.map_or("Nothing needs attention".to_owned(), |connection| format!("A {connection}")),
+        0 => {
+            return connection.map_or("Nothing needs attention".to_owned(), |connection| {
+                format!("A {connection}")
+            });
+        }
         1 => "1 issue needs attention".to_owned(),
         count => format!("{} issues need attention", capped_count(count)),
     };
-    connection.map_or(issues.clone(), |connection| format!("{issues}, and a {connection}"))
+    connection.map_or(issues.clone(), |connection| {
+        format!("{issues}, and a {connection}")
+    })
 }
 
 fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
@@ -140,7 +169,9 @@ fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
         tally: issues::tally(db, tenant_id, MAX_COUNT)?,
         books: Books::read(db, tenant_id)?,
         connections: health::of_tenant(db, tenant_id)?,
-        hourly: (0..HOURS).map(|hour| counts.values().map(|counts| counts[hour]).sum()).collect(),
+        hourly: (0..HOURS)
+            .map(|hour| counts.values().map(|counts| counts[hour]).sum())
+            .collect(),
         channels: channels(db, tenant_id, counts, now)?,
         waiting: queries::waiting(db, tenant_id)?,
         delivery_times: queries::delivery_times(db, tenant_id, now - TimeDelta::days(1))?,
@@ -149,15 +180,20 @@ fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
 
 /// The start of each hour of the charts. The current hour is their last.
 fn hours(now: db::Timestamp) -> impl Iterator<Item = db::Timestamp> {
-    let first = now.duration_trunc(TimeDelta::hours(1)).unwrap_or(now) - TimeDelta::days(1) + TimeDelta::hours(1);
-    (0..).map(move |hour| first + TimeDelta::hours(hour)).take(HOURS)
+    let first = now.duration_trunc(TimeDelta::hours(1)).unwrap_or(now) - TimeDelta::days(1)
+        + TimeDelta::hours(1);
+    (0..)
+        .map(move |hour| first + TimeDelta::hours(hour))
+        .take(HOURS)
 }
 
 /// The orders of each channel, by hour.
 type Counts = BTreeMap<String, [i64; HOURS]>;
 
 fn hourly_counts(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Result<Counts, DbError> {
-    let hours: Vec<String> = hours(now).map(|hour| hour.format("%Y-%m-%d %H").to_string()).collect();
+    let hours: Vec<String> = hours(now)
+        .map(|hour| hour.format("%Y-%m-%d %H").to_string())
+        .collect();
     let mut counts = Counts::new();
     for found in queries::hours(db, tenant_id, now - TimeDelta::days(1))? {
         if let Some(at) = hours.iter().position(|hour| *hour == found.begins) {
@@ -168,7 +204,12 @@ fn hourly_counts(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Resul
 }
 
 /// The channels with orders in the last week. Silent channels come first.
-fn channels(db: &mut Db, tenant_id: &TenantId, counts: Counts, now: db::Timestamp) -> Result<Vec<Channel>, DbError> {
+fn channels(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    counts: Counts,
+    now: db::Timestamp,
+) -> Result<Vec<Channel>, DbError> {
     // Clients can create any number of channels, and each costs two queries.
     let mut busiest = Vec::from_iter(counts);
     busiest.sort_by_key(|(_, counts)| -counts.iter().sum::<i64>());
@@ -180,7 +221,9 @@ fn channels(db: &mut Db, tenant_id: &TenantId, counts: Counts, now: db::Timestam
     let mut channels = Vec::new();
     for (name, counts) in counts {
         let last = channels::last_order(db, tenant_id, &name)?;
-        let Some(last) = last.filter(|last| now - *last < TimeDelta::days(8)) else { continue };
+        let Some(last) = last.filter(|last| now - *last < TimeDelta::days(8)) else {
+            continue;
+        };
         let week = TimeDelta::days(7);
         let is_silent = queries::sold(db, tenant_id, &name, last - week, now - week, MISSED)?;
         channels.push(Channel {

@@ -14,8 +14,14 @@ pub async fn middleware(
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let response = next.call(request).await?.map_into_boxed_body();
-    let is_html = response.headers().get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
-    let Some(prefix) = prefix::of(response.request()).filter(|_| is_html).map(str::to_owned) else {
+    let is_html = response
+        .headers()
+        .get(CONTENT_TYPE)
+        .is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
+    let Some(prefix) = prefix::of(response.request())
+        .filter(|_| is_html)
+        .map(str::to_owned)
+    else {
         return Ok(response);
     };
     Ok(response.map_body(|_, body| match body.try_into_bytes() {
@@ -26,7 +32,12 @@ pub async fn middleware(
 
 /// Templates escape the quotes in data, so only their own attributes match.
 fn add_to_links(page: &str, prefix: &str) -> String {
-    ["href", "src", "action"].into_iter().fold(page.to_owned(), |page, attribute| {
-        page.replace(&format!("{attribute}=\"/"), &format!("{attribute}=\"{prefix}/"))
-    })
+    ["href", "src", "action"]
+        .into_iter()
+        .fold(page.to_owned(), |page, attribute| {
+            page.replace(
+                &format!("{attribute}=\"/"),
+                &format!("{attribute}=\"{prefix}/"),
+            )
+        })
 }

@@ -68,12 +68,19 @@ impl Row {
         let names = [&order.external_order_number, &order.external_order_id];
         Ok(Entry {
             external_order_id: order.external_order_id.clone(),
-            number: names.into_iter().flatten().next().map_or(self.order_id.as_str(), String::as_str).to_owned(),
+            number: names
+                .into_iter()
+                .flatten()
+                .next()
+                .map_or(self.order_id.as_str(), String::as_str)
+                .to_owned(),
             customer: customer(&order),
             total: order
                 .gross()
                 .zip(Currency::from_code(&order.currency))
-                .map_or_else(String::new, |(gross, currency)| currency.format_amount(gross)),
+                .map_or_else(String::new, |(gross, currency)| {
+                    currency.format_amount(gross)
+                }),
             order_id: self.order_id,
             channel: self.channel,
             status: self.status,
@@ -87,17 +94,31 @@ impl Row {
 /// The customer's display name: the company, else the name, the email address, or the shop's id.
 pub fn customer(order: &Order) -> String {
     let known = order.customer.as_ref().and_then(|customer| {
-        let firm = customer.business.as_ref().and_then(|business| business.name.clone());
-        let names: Vec<&str> =
-            [&customer.first_name, &customer.last_name].into_iter().flatten().map(String::as_str).collect();
+        let firm = customer
+            .business
+            .as_ref()
+            .and_then(|business| business.name.clone());
+        let names: Vec<&str> = [&customer.first_name, &customer.last_name]
+            .into_iter()
+            .flatten()
+            .map(String::as_str)
+            .collect();
         let split = (!names.is_empty()).then(|| names.join(" "));
-        firm.or_else(|| customer.name.clone()).or(split).or_else(|| customer.email.clone())
+        firm.or_else(|| customer.name.clone())
+            .or(split)
+            .or_else(|| customer.email.clone())
     });
-    known.or_else(|| order.customer_id.clone()).unwrap_or_default()
+    known
+        .or_else(|| order.customer_id.clone())
+        .unwrap_or_default()
 }
 
 /// Loads these orders, keyed by id.
-pub fn entries(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<HashMap<OrderId, Entry>, DbError> {
+pub fn entries(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    ids: &[&OrderId],
+) -> Result<HashMap<OrderId, Entry>, DbError> {
     let excerpt = excerpt(db);
     let rows: Vec<Row> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
@@ -112,7 +133,9 @@ pub fn entries(db: &mut Db, tenant_id: &TenantId, ids: &[&OrderId]) -> Result<Ha
             orders::given_up_at,
         )))
         .load(conn))?;
-    rows.into_iter().map(|row| Ok((row.order_id.clone(), row.entry()?))).collect()
+    rows.into_iter()
+        .map(|row| Ok((row.order_id.clone(), row.entry()?)))
+        .collect()
 }
 
 /// Loads these orders in the order of `ids`.
@@ -123,7 +146,11 @@ pub fn listed(db: &mut Db, tenant_id: &TenantId, ids: &[OrderId]) -> Result<Vec<
 }
 
 /// The ids of those orders that have an open issue.
-pub fn needing_attention(db: &mut Db, tenant_id: &TenantId, orders: &[Entry]) -> Result<HashSet<OrderId>, DbError> {
+pub fn needing_attention(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    orders: &[Entry],
+) -> Result<HashSet<OrderId>, DbError> {
     let ids: Vec<&OrderId> = orders.iter().map(|order| &order.order_id).collect();
     let unresolved: Vec<Option<OrderId>> = on_db!(&mut *db, conn => Unprepared(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
@@ -132,8 +159,15 @@ pub fn needing_attention(db: &mut Db, tenant_id: &TenantId, orders: &[Entry]) ->
         .select(operations::order_id))
         .load(conn))?;
     // Our own id stands in for a missing external one.
-    let key =
-        |order: &Entry| (order.channel.clone(), order.external_order_id.clone().or(Some(order.order_id.to_string())));
+    let key = |order: &Entry| {
+        (
+            order.channel.clone(),
+            order
+                .external_order_id
+                .clone()
+                .or(Some(order.order_id.to_string())),
+        )
+    };
     let (channels, external_ids): (HashSet<_>, Vec<_>) = orders.iter().map(key).unzip();
     let of_shops: Vec<(String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
@@ -142,37 +176,63 @@ pub fn needing_attention(db: &mut Db, tenant_id: &TenantId, orders: &[Entry]) ->
         .filter(sql::<Bool>("issues.state = 'open'"))
         .select((issues::channel, issues::external_order_id)))
         .load(conn))?;
-    let others = orders.iter().filter(|order| order.is_undecided || of_shops.contains(&key(order)));
-    Ok(others.map(|order| order.order_id.clone()).chain(unresolved.into_iter().flatten()).collect())
+    let others = orders
+        .iter()
+        .filter(|order| order.is_undecided || of_shops.contains(&key(order)));
+    Ok(others
+        .map(|order| order.order_id.clone())
+        .chain(unresolved.into_iter().flatten())
+        .collect())
 }
 
 /// Adds its badges to each order of a page. Only the ledger knows what its refunds mean, and what
 /// was booked by hand, so this takes up to three queries for each.
-pub fn with_badges(db: &mut Db, tenant_id: &TenantId, orders: Vec<Entry>) -> Result<Vec<(Entry, Badges)>, DbError> {
+pub fn with_badges(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    orders: Vec<Entry>,
+) -> Result<Vec<(Entry, Badges)>, DbError> {
     let mut rows = Vec::new();
     for entry in orders {
         if let Some(row) = order::find(db, tenant_id, &entry.order_id)? {
-            rows.push((entry, Badges::of(&ledger::load_without_goods(db, tenant_id, &row)?)));
+            rows.push((
+                entry,
+                Badges::of(&ledger::load_without_goods(db, tenant_id, &row)?),
+            ));
         }
     }
     Ok(rows)
 }
 
 /// Loads an order with its lines.
-pub fn order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<(OrderRow, Order)>, DbError> {
+pub fn order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<(OrderRow, Order)>, DbError> {
     order::find(db, tenant_id, order_id)?
         .map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order)))
         .transpose()
 }
 
 /// The id of an operation's order.
-pub fn order_of_operation(db: &mut Db, tenant_id: &TenantId, operation_id: &str) -> Result<Option<OrderId>, DbError> {
-    let row = operations::table.find((tenant_id, operation_id)).select(operations::order_id);
+pub fn order_of_operation(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_id: &str,
+) -> Result<Option<OrderId>, DbError> {
+    let row = operations::table
+        .find((tenant_id, operation_id))
+        .select(operations::order_id);
     Ok(on_db!(db, conn => row.first::<Option<OrderId>>(conn).optional())?.flatten())
 }
 
 /// What these shop issues are about, by issue id: the channel, and the shop's id of the order.
-pub fn shop_orders(db: &mut Db, tenant_id: &TenantId, issue_ids: &[&str]) -> Result<HashMap<String, String>, DbError> {
+pub fn shop_orders(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    issue_ids: &[&str],
+) -> Result<HashMap<String, String>, DbError> {
     let rows: Vec<(String, String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(issues::issue_id.eq_any(issue_ids))
@@ -182,7 +242,10 @@ pub fn shop_orders(db: &mut Db, tenant_id: &TenantId, issue_ids: &[&str]) -> Res
         Some(order) => format!("{order} of {channel}"),
         None => channel,
     };
-    Ok(rows.into_iter().map(|(id, channel, order)| (id, name(channel, order))).collect())
+    Ok(rows
+        .into_iter()
+        .map(|(id, channel, order)| (id, name(channel, order)))
+        .collect())
 }
 
 /// A decision and its order id. If the operation has been deleted, the id is the decision's target.
@@ -207,7 +270,10 @@ pub fn decisions(
         after_cursor!(rows, after, (interventions::created_at, interventions::operation_id));
         rows.order((interventions::created_at.desc(), interventions::operation_id.desc())).limit(limit).load(conn)
     })?;
-    Ok(found.into_iter().map(|(decision, order_id, target)| (decision, order_id.unwrap_or(target))).collect())
+    Ok(found
+        .into_iter()
+        .map(|(decision, order_id, target)| (decision, order_id.unwrap_or(target)))
+        .collect())
 }
 
 /// The orders of one channel in one hour.
@@ -224,24 +290,35 @@ pub struct Hour {
 
 /// Order counts since a time, by channel and hour. Only the 10,000 largest are returned, because
 /// clients can create any number of channels.
-pub fn hours(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Vec<Hour>, DbError> {
+pub fn hours(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+) -> Result<Vec<Hour>, DbError> {
     // Without the hint, SQLite would scan the whole index by channel.
     let (hour, index) = match db {
         Db::Postgres(_) | Db::Citus(_) => ("to_char(created_at, 'YYYY-MM-DD HH24')", ""),
-        Db::Sqlite(_) => ("strftime('%Y-%m-%d %H', created_at)", "INDEXED BY orders_by_time"),
+        Db::Sqlite(_) => (
+            "strftime('%Y-%m-%d %H', created_at)",
+            "INDEXED BY orders_by_time",
+        ),
     };
-    let text = format!("SELECT channel, {hour} AS begins, count(*) AS orders FROM orders {index} WHERE tenant_id = ");
+    let text = format!(
+        "SELECT channel, {hour} AS begins, count(*) AS orders FROM orders {index} WHERE tenant_id = "
+    );
     let found = match db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => {
-            diesel::sql_query(text + "$1 AND created_at >= $2 GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000")
-                .bind::<Text, _>(tenant_id)
-                .bind::<Timestamp, _>(since)
-                .load(postgres.connection())
-        }
-        Db::Sqlite(conn) => diesel::sql_query(text + "? AND created_at >= ? GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000")
-            .bind::<Text, _>(tenant_id)
-            .bind::<Timestamp, _>(since)
-            .load(conn),
+        Db::Postgres(postgres) | Db::Citus(postgres) => diesel::sql_query(
+            text + "$1 AND created_at >= $2 GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000",
+        )
+        .bind::<Text, _>(tenant_id)
+        .bind::<Timestamp, _>(since)
+        .load(postgres.connection()),
+        Db::Sqlite(conn) => diesel::sql_query(
+            text + "? AND created_at >= ? GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000",
+        )
+        .bind::<Text, _>(tenant_id)
+        .bind::<Timestamp, _>(since)
+        .load(conn),
     };
     Ok(found?)
 }
@@ -272,7 +349,11 @@ pub fn sold(
 const SAMPLE: i64 = 2_000;
 
 /// How long the newest orders took from creation to delivery.
-pub fn delivery_times(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Vec<TimeDelta>, DbError> {
+pub fn delivery_times(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+) -> Result<Vec<TimeDelta>, DbError> {
     let found: Vec<(db::Timestamp, Option<db::Timestamp>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::created_at.ge(since))
@@ -282,7 +363,10 @@ pub fn delivery_times(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -
         .select((operations::created_at, operations::completed_at))
         .limit(SAMPLE)
         .load(conn))?;
-    Ok(found.into_iter().filter_map(|(begun, ended)| Some(ended? - begun)).collect())
+    Ok(found
+        .into_iter()
+        .filter_map(|(begun, ended)| Some(ended? - begun))
+        .collect())
 }
 
 /// The creation times of pending messages; a sample if there are many.

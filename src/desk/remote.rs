@@ -24,7 +24,11 @@ pub async fn ask_erp<T>(
     context: &DeskContext,
     ask: impl AsyncFnOnce(&dyn Gateway) -> Result<T, Failure>,
 ) -> Result<Result<T, String>, Problem> {
-    let erp = context.read(|db, tenant_id| connection::find(db, tenant_id, Destination::Erp)).await?;
-    let Some(erp) = erp else { return Ok(Err("no ERP is connected".to_owned())) };
+    let erp = context
+        .read(|db, tenant_id| connection::find(db, tenant_id, Destination::Erp))
+        .await?;
+    let Some(erp) = erp else {
+        return Ok(Err("no ERP is connected".to_owned()));
+    };
     Ok(call(async { ask(&*context.gateways().open(&erp)?).await }).await)
 }

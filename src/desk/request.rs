@@ -51,7 +51,10 @@ impl DeskContext {
 
     /// Every trimmed value of a field, such as of several checkboxes.
     pub fn values<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
-        self.fields.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.trim())
+        self.fields
+            .iter()
+            .filter(move |(known, _)| known == name)
+            .map(|(_, value)| value.trim())
     }
 
     /// A redirect to the form's page, with the flash message `done`.
@@ -61,7 +64,11 @@ impl DeskContext {
 
     /// The path parameter.
     pub fn parameter(&self) -> &str {
-        self.request.match_info().iter().next().map_or("", |(_, value)| value)
+        self.request
+            .match_info()
+            .iter()
+            .next()
+            .map_or("", |(_, value)| value)
     }
 
     /// The request's trace id.
@@ -74,7 +81,8 @@ impl DeskContext {
         &self,
         query: impl FnOnce(&mut Db, &TenantId) -> Result<T, DbError> + Send + 'static,
     ) -> Result<(Layout, T), Problem> {
-        self.build_page(|db, tenant_id, layout| Ok((layout, query(db, tenant_id)?))).await
+        self.build_page(|db, tenant_id, layout| Ok((layout, query(db, tenant_id)?)))
+            .await
     }
 
     /// Like [`DeskContext::read_with_layout`], for a page that may be large. `query` can [`render`]
@@ -85,11 +93,22 @@ impl DeskContext {
     ) -> Result<T, Problem> {
         // The length of this URL is capped, because it is repeated in each of possibly hundreds of
         // forms.
-        let here = self.request.uri().path_and_query().map_or("/desk", |path| desk_path(path.as_str()));
+        let here = self
+            .request
+            .uri()
+            .path_and_query()
+            .map_or("/desk", |path| desk_path(path.as_str()));
         let who = self.who.clone();
         let [here, q, done] = [here, self.field("q"), self.field("done")].map(str::to_owned);
         let read = move |db: &mut Db, of: &TenantId| {
-            let layout = Layout::new(&who, &here, &q, &done, db.now()?, issues::tally(db, of, MAX_COUNT)?.count);
+            let layout = Layout::new(
+                &who,
+                &here,
+                &q,
+                &done,
+                db.now()?,
+                issues::tally(db, of, MAX_COUNT)?.count,
+            );
             query(db, of, layout)
         };
         self.read(read).await
@@ -97,7 +116,10 @@ impl DeskContext {
 
     /// The factory of ERP gateways.
     pub fn gateways(&self) -> web::Data<Gateways> {
-        self.request.app_data::<web::Data<Gateways>>().expect("the app registers the gateways").clone()
+        self.request
+            .app_data::<web::Data<Gateways>>()
+            .expect("the app registers the gateways")
+            .clone()
     }
 
     /// Runs a query for the tenant.
@@ -115,10 +137,15 @@ pub fn page<A>(handler: fn(DeskContext) -> A) -> Route
 where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
-    web::get().to(move |request: HttpRequest, state: web::Data<AppState>| async move {
-        let fields = async { fields_of(request.query_string().as_bytes()) };
-        finish(&request, authorize_and_handle(&request, state, fields, handler).await)
-    })
+    web::get().to(
+        move |request: HttpRequest, state: web::Data<AppState>| async move {
+            let fields = async { fields_of(request.query_string().as_bytes()) };
+            finish(
+                &request,
+                authorize_and_handle(&request, state, fields, handler).await,
+            )
+        },
+    )
 }
 
 /// An authenticated POST route with CSRF protection.
@@ -126,17 +153,24 @@ pub fn form<A>(handler: fn(DeskContext) -> A) -> Route
 where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
-    web::post().to(move |request: HttpRequest, payload: web::Payload, state: web::Data<AppState>| async move {
-        if let Err(problem) = require_same_origin(&request) {
-            return finish(&request, Err(problem));
-        }
-        // An action on many operations must not stop halfway when the browser disconnects.
-        let action = actix_web::rt::spawn(async move {
-            let fields = read_form(&request, payload, &state, MAX_FORM);
-            finish(&request, authorize_and_handle(&request, state.clone(), fields, handler).await)
-        });
-        action.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
-    })
+    web::post().to(
+        move |request: HttpRequest, payload: web::Payload, state: web::Data<AppState>| async move {
+            if let Err(problem) = require_same_origin(&request) {
+                return finish(&request, Err(problem));
+            }
+            // An action on many operations must not stop halfway when the browser disconnects.
+            let action = actix_web::rt::spawn(async move {
+                let fields = read_form(&request, payload, &state, MAX_FORM);
+                finish(
+                    &request,
+                    authorize_and_handle(&request, state.clone(), fields, handler).await,
+                )
+            });
+            action
+                .await
+                .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+        },
+    )
 }
 
 /// Authenticates and authorises the request, then calls `handler`. Redirects to the sign-in page if
@@ -151,7 +185,10 @@ where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
     let Some(who) = signed_in(request, &state).await? else {
-        let path = request.uri().path_and_query().map_or("/desk", |path| path.as_str());
+        let path = request
+            .uri()
+            .path_and_query()
+            .map_or("/desk", |path| path.as_str());
         let back = utf8_percent_encode(desk_path(path), NON_ALPHANUMERIC);
         return Ok(redirect(&format!("/desk/sign-in?back={back}")));
     };
@@ -161,17 +198,36 @@ where
     // PostgreSQL rejects NUL in text, which would surface as a database error.
     path::params(request)?;
     if fields.iter().any(|(_, value)| value.contains('\0')) {
-        return Err(Problem::new(Code::InvalidParameter, "Values must not contain U+0000."));
+        return Err(Problem::new(
+            Code::InvalidParameter,
+            "Values must not contain U+0000.",
+        ));
     }
-    handler(DeskContext { request: request.clone(), state, who, fields }).await
+    handler(DeskContext {
+        request: request.clone(),
+        state,
+        who,
+        fields,
+    })
+    .await
 }
 
 /// Parses a query string or a form. The number of fields is capped to bound time and memory.
 fn fields_of(text: &[u8]) -> Result<Vec<(String, String)>, Problem> {
     const MAX_FIELDS: usize = 600;
-    let too_many = || Problem::new(Code::MalformedRequest, format!("Send at most {MAX_FIELDS} fields."));
-    let fields: Vec<_> = url::form_urlencoded::parse(text).into_owned().take(MAX_FIELDS + 1).collect();
-    Some(fields).filter(|fields| fields.len() <= MAX_FIELDS).ok_or_else(too_many)
+    let too_many = || {
+        Problem::new(
+            Code::MalformedRequest,
+            format!("Send at most {MAX_FIELDS} fields."),
+        )
+    };
+    let fields: Vec<_> = url::form_urlencoded::parse(text)
+        .into_owned()
+        .take(MAX_FIELDS + 1)
+        .collect();
+    Some(fields)
+        .filter(|fields| fields.len() <= MAX_FIELDS)
+        .ok_or_else(too_many)
 }
 
 /// Checks that the API key has the scopes to view the desk.
@@ -180,8 +236,14 @@ pub fn require_view_scopes(who: &Principal) -> Result<(), Problem> {
 }
 
 async fn signed_in(request: &HttpRequest, state: &AppState) -> Result<Option<Principal>, Problem> {
-    let Some(token) = token(request) else { return Ok(None) };
-    let found = state.pools.reads.run(move |db| session::owner(db, &token)).await;
+    let Some(token) = token(request) else {
+        return Ok(None);
+    };
+    let found = state
+        .pools
+        .reads
+        .run(move |db| session::owner(db, &token))
+        .await;
     found.map_err(|error| error.problem(TraceId::of(request).as_str()))
 }
 
@@ -195,14 +257,23 @@ pub async fn read_form(
     require_same_origin(request)?;
     // Browsers do not send chunked forms, and tiny chunks take thirty times their size in memory.
     if request.headers().contains_key("transfer-encoding") {
-        return Err(Problem::new(Code::MalformedRequest, "Send the form with a Content-Length."));
+        return Err(Problem::new(
+            Code::MalformedRequest,
+            "Send the form with a Content-Length.",
+        ));
     }
     match body::read_any(request, payload, max_bytes, state.config.body_timeout).await {
-        Ok(form) if request.content_type() == "application/x-www-form-urlencoded" => fields_of(&form),
-        Err(timeout) if timeout.code == Code::RequestTimeout => {
-            Err(Problem::new(timeout.code, "The form did not arrive in time."))
+        Ok(form) if request.content_type() == "application/x-www-form-urlencoded" => {
+            fields_of(&form)
         }
-        _ => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),
+        Err(timeout) if timeout.code == Code::RequestTimeout => Err(Problem::new(
+            timeout.code,
+            "The form did not arrive in time.",
+        )),
+        _ => Err(Problem::new(
+            Code::MalformedRequest,
+            "The form cannot be read.",
+        )),
     }
 }
 
@@ -228,29 +299,50 @@ fn require_same_origin(request: &HttpRequest) -> Result<(), Problem> {
 
 /// The host that the browser requested. Unlike the peer address, it is meaningful behind a proxy.
 fn host(request: &HttpRequest) -> Option<&str> {
-    let header = request.headers().get(HOST).and_then(|value| value.to_str().ok());
+    let header = request
+        .headers()
+        .get(HOST)
+        .and_then(|value| value.to_str().ok());
     header.or_else(|| request.uri().authority().map(Authority::as_str))
 }
 
 /// Whether the browser runs on this machine, where cookies need no HTTPS.
 pub fn is_local(request: &HttpRequest) -> bool {
     let host = host(request).unwrap_or_default();
-    let name = if host.starts_with('[') { host.split_inclusive(']').next() } else { host.split(':').next() };
+    let name = if host.starts_with('[') {
+        host.split_inclusive(']').next()
+    } else {
+        host.split(':').next()
+    };
     let name = name.unwrap_or_default();
     let is_loopback = |ip: std::net::Ipv4Addr| ip.is_loopback();
-    name == "localhost" || name.ends_with(".localhost") || name == "[::1]" || name.parse().is_ok_and(is_loopback)
+    name == "localhost"
+        || name.ends_with(".localhost")
+        || name == "[::1]"
+        || name.parse().is_ok_and(is_loopback)
 }
 
 fn cookie_name(request: &HttpRequest) -> &'static str {
-    if is_local(request) { LOCAL_COOKIE } else { COOKIE }
+    if is_local(request) {
+        LOCAL_COOKIE
+    } else {
+        COOKIE
+    }
 }
 
 /// The session token from the cookie.
 pub fn token(request: &HttpRequest) -> Option<String> {
-    let cookies = request.headers().get_all("cookie").filter_map(|value| value.to_str().ok());
-    let mut pairs = cookies.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    let cookies = request
+        .headers()
+        .get_all("cookie")
+        .filter_map(|value| value.to_str().ok());
+    let mut pairs = cookies
+        .flat_map(|line| line.split(';'))
+        .filter_map(|pair| pair.trim().split_once('='));
     let wanted = cookie_name(request);
-    pairs.find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned())
+    pairs
+        .find(|(name, _)| *name == wanted)
+        .map(|(_, value)| value.to_owned())
 }
 
 /// The `Set-Cookie` value that stores a token, or clears it for `None`.
@@ -265,7 +357,12 @@ pub fn set_cookie(request: &HttpRequest, token: Option<&str>) -> String {
 pub fn desk_path(path: &str) -> &str {
     let rest = path.strip_prefix("/desk");
     let is_inside = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
-    if is_inside && path.len() <= MAX_BACK && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') {
+    if is_inside
+        && path.len() <= MAX_BACK
+        && path
+            .bytes()
+            .all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+    {
         path
     } else {
         "/desk"
@@ -274,7 +371,9 @@ pub fn desk_path(path: &str) -> &str {
 
 /// A 303 redirect.
 pub fn redirect(path: &str) -> HttpResponse {
-    HttpResponse::SeeOther().insert_header((LOCATION, path)).finish()
+    HttpResponse::SeeOther()
+        .insert_header((LOCATION, path))
+        .finish()
 }
 
 /// Renders a page as a 200 response.
@@ -289,7 +388,9 @@ pub fn render(page: &impl Template) -> String {
 
 /// A 200 response with the output of [`render`].
 pub fn ok(text: String) -> HttpResponse {
-    HttpResponse::Ok().content_type("text/html; charset=utf-8").body(text)
+    HttpResponse::Ok()
+        .content_type("text/html; charset=utf-8")
+        .body(text)
 }
 
 #[derive(Template)]
@@ -310,7 +411,11 @@ pub fn finish(request: &HttpRequest, result: Result<HttpResponse, Problem>) -> H
         let assets_version = super::assets::VERSION.as_str();
         let mut response = html(&ProblemPage {
             assets_version,
-            title: if problem.code == Code::InvalidRequest { "The form is incomplete or invalid" } else { entry.title },
+            title: if problem.code == Code::InvalidRequest {
+                "The form is incomplete or invalid"
+            } else {
+                entry.title
+            },
             detail: &problem.detail,
             advice: advice(entry.status),
             trace_id,
@@ -336,7 +441,13 @@ fn advice(status: u16) -> &'static str {
 
 /// The 404 page.
 pub async fn not_found(request: HttpRequest) -> HttpResponse {
-    finish(&request, Err(Problem::new(Code::RouteNotFound, "The desk has no such page.")))
+    finish(
+        &request,
+        Err(Problem::new(
+            Code::RouteNotFound,
+            "The desk has no such page.",
+        )),
+    )
 }
 
 #[cfg(test)]
@@ -359,10 +470,16 @@ mod tests {
             ("10.0.0.1:8080", false),
             ("", false),
         ] {
-            let request = TestRequest::default().insert_header(("host", host)).to_http_request();
+            let request = TestRequest::default()
+                .insert_header(("host", host))
+                .to_http_request();
             assert_eq!(is_local(&request), local, "{host}");
             let cookie = set_cookie(&request, Some("t"));
-            assert_eq!(cookie.starts_with("__Host-desk=t; ") && cookie.contains("; Secure"), !local, "{cookie}");
+            assert_eq!(
+                cookie.starts_with("__Host-desk=t; ") && cookie.contains("; Secure"),
+                !local,
+                "{cookie}"
+            );
         }
     }
 
@@ -375,9 +492,18 @@ mod tests {
             (&[("sec-fetch-site", "none"), own_origin], false),
             (&[own_origin], true),
             // A proxy has rewritten `Host`.
-            (&[("sec-fetch-site", "same-origin"), ("origin", "https://orders.example")], false),
+            (
+                &[
+                    ("sec-fetch-site", "same-origin"),
+                    ("origin", "https://orders.example"),
+                ],
+                false,
+            ),
             (&[("sec-fetch-site", "same-origin")], true),
-            (&[("sec-fetch-site", "same-origin"), ("origin", "null")], false),
+            (
+                &[("sec-fetch-site", "same-origin"), ("origin", "null")],
+                false,
+            ),
             (&[("origin", "https://evil.example")], false),
             (&[("origin", "null")], false),
             (&[], false),
@@ -386,7 +512,11 @@ mod tests {
             for header in headers {
                 request = request.insert_header(*header);
             }
-            assert_eq!(require_same_origin(&request.to_http_request()).is_ok(), own, "{headers:?}");
+            assert_eq!(
+                require_same_origin(&request.to_http_request()).is_ok(),
+                own,
+                "{headers:?}"
+            );
         }
     }
 
@@ -395,7 +525,14 @@ mod tests {
         for path in ["/desk", "/desk/stuck?cause=a%20b", "/desk?done=retry"] {
             assert_eq!(desk_path(path), path);
         }
-        for path in ["", "//evil.example", "https://evil.example/desk", "/desktop", "/desk\r\nx: y", "/desk/\\evil"] {
+        for path in [
+            "",
+            "//evil.example",
+            "https://evil.example/desk",
+            "/desktop",
+            "/desk\r\nx: y",
+            "/desk/\\evil",
+        ] {
             assert_eq!(desk_path(path), "/desk", "{path:?}");
         }
     }

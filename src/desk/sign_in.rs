@@ -4,7 +4,9 @@ use actix_web::http::header::{ORIGIN, SET_COOKIE};
 use actix_web::{HttpRequest, HttpResponse, web};
 use askama::Template;
 
-use super::request::{desk_path, finish, html, is_local, read_form, redirect, require_view_scopes, set_cookie, token};
+use super::request::{
+    desk_path, finish, html, is_local, read_form, redirect, require_view_scopes, set_cookie, token,
+};
 use crate::api::AppState;
 use crate::api::http::trace_id::TraceId;
 use crate::db::DbError;
@@ -24,11 +26,18 @@ struct Page<'a> {
 }
 
 fn form(back: &str, error: &str) -> HttpResponse {
-    html(&Page { assets_version: super::assets::VERSION.as_str(), back: desk_path(back), error })
+    html(&Page {
+        assets_version: super::assets::VERSION.as_str(),
+        back: desk_path(back),
+        error,
+    })
 }
 
 fn field<'a>(fields: &'a [(String, String)], name: &str) -> &'a str {
-    fields.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
+    fields
+        .iter()
+        .find(|(known, _)| known == name)
+        .map_or("", |(_, value)| value.trim())
 }
 
 /// `GET /desk/sign-in`.
@@ -39,13 +48,21 @@ pub async fn show(request: HttpRequest) -> HttpResponse {
 }
 
 /// `POST /desk/sign-in`.
-pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Data<AppState>) -> HttpResponse {
+pub async fn sign_in(
+    request: HttpRequest,
+    payload: web::Payload,
+    state: web::Data<AppState>,
+) -> HttpResponse {
     let fields = match read_form(&request, payload, &state, MAX_FORM).await {
         Ok(fields) => fields,
         Err(problem) => return finish(&request, Err(problem)),
     };
     let back = field(&fields, "back");
-    let origin = request.headers().get(ORIGIN).and_then(|origin| origin.to_str().ok()).unwrap_or_default();
+    let origin = request
+        .headers()
+        .get(ORIGIN)
+        .and_then(|origin| origin.to_str().ok())
+        .unwrap_or_default();
     if origin.starts_with("http://") && !is_local(&request) {
         return form(
             back,
@@ -55,7 +72,9 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
     match open(&request, &state, field(&fields, "key")).await {
         Ok(token) => {
             let mut response = redirect(desk_path(back));
-            let cookie = set_cookie(&request, Some(&token)).parse().expect("a token is hexadecimal digits");
+            let cookie = set_cookie(&request, Some(&token))
+                .parse()
+                .expect("a token is hexadecimal digits");
             response.headers_mut().insert(SET_COOKIE, cookie);
             response
         }
@@ -67,25 +86,45 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
 /// Creates a session if the API key may view the desk. Returns its token.
 async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<String, Problem> {
     let trace_id = TraceId::of(request);
-    let who = state.service.authenticate(&api_key::hash(key), trace_id.as_str()).await?;
+    let who = state
+        .service
+        .authenticate(&api_key::hash(key), trace_id.as_str())
+        .await?;
     require_view_scopes(&who)?;
     state.sign_ins.check(&who)?;
     let key_hash = who.key_hash.clone();
-    let token = state.service.write(&who.tenant_id, move |db| session::begin(db, &key_hash)).await;
+    let token = state
+        .service
+        .write(&who.tenant_id, move |db| session::begin(db, &key_hash))
+        .await;
     token.map_err(|error| error.problem(trace_id.as_str()))
 }
 
 /// Ends a session. An unknown token causes no write.
 async fn close(state: &AppState, token: String) -> Result<(), DbError> {
     let cookie = token.clone();
-    match state.pools.reads.run(move |db| session::owner(db, &cookie)).await? {
-        Some(who) => state.service.write(&who.tenant_id, move |db| session::end(db, &token)).await,
+    match state
+        .pools
+        .reads
+        .run(move |db| session::owner(db, &cookie))
+        .await?
+    {
+        Some(who) => {
+            state
+                .service
+                .write(&who.tenant_id, move |db| session::end(db, &token))
+                .await
+        }
         None => Ok(()),
     }
 }
 
 /// `POST /desk/sign-out`.
-pub async fn sign_out(request: HttpRequest, payload: web::Payload, state: web::Data<AppState>) -> HttpResponse {
+pub async fn sign_out(
+    request: HttpRequest,
+    payload: web::Payload,
+    state: web::Data<AppState>,
+) -> HttpResponse {
     if let Err(problem) = read_form(&request, payload, &state, MAX_FORM).await {
         return finish(&request, Err(problem));
     }
@@ -95,7 +134,9 @@ pub async fn sign_out(request: HttpRequest, payload: web::Payload, state: web::D
         return finish(&request, Err(error.problem(TraceId::of(&request).as_str())));
     }
     let mut response = redirect("/desk/sign-in");
-    let cookie = set_cookie(&request, None).parse().expect("an empty cookie is text");
+    let cookie = set_cookie(&request, None)
+        .parse()
+        .expect("an empty cookie is text");
     response.headers_mut().insert(SET_COOKIE, cookie);
     response
 }

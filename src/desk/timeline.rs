@@ -26,16 +26,22 @@ pub struct Line {
 
 /// Errors that an operation gets after its command was accepted. The attempt, cancellation or
 /// decision that caused them has its own entry.
-const LATER: &[Code] = &[Code::RefusedByErp, Code::RefusedByMailServer, Code::Abandoned, Code::OrderWithdrawn];
+const LATER: &[Code] = &[
+    Code::RefusedByErp,
+    Code::RefusedByMailServer,
+    Code::Abandoned,
+    Code::OrderWithdrawn,
+];
 
 /// When the order reached the ERP, if that is still in the history.
 pub fn arrival(events: &[Event]) -> Option<db::Timestamp> {
     events.iter().rev().find_map(|event| match &event.data {
-        EventData::Attempt { kind, outcome: Some(Outcome::Delivered | Outcome::AlreadyThere), ended_at, .. }
-            if kind.is_export() =>
-        {
-            *ended_at
-        }
+        EventData::Attempt {
+            kind,
+            outcome: Some(Outcome::Delivered | Outcome::AlreadyThere),
+            ended_at,
+            ..
+        } if kind.is_export() => *ended_at,
         EventData::Decision(decision) if decision.erp_reference.is_some() => Some(event.at),
         _ => None,
     })
@@ -56,46 +62,117 @@ fn line(event: Event) -> Line {
         is_decision: false,
     };
     match event.data {
-        EventData::Command { name, client_id, error, .. } => {
-            let rejection = error.as_deref().and_then(Code::named).filter(|code| !LATER.contains(code));
-            let detail = rejection.map(|code| code.entry().title.to_owned()).unwrap_or_default();
-            Line { title: command(&name).to_owned(), by: client_id, is_failure: rejection.is_some(), detail, ..plain }
+        EventData::Command {
+            name,
+            client_id,
+            error,
+            ..
+        } => {
+            let rejection = error
+                .as_deref()
+                .and_then(Code::named)
+                .filter(|code| !LATER.contains(code));
+            let detail = rejection
+                .map(|code| code.entry().title.to_owned())
+                .unwrap_or_default();
+            Line {
+                title: command(&name).to_owned(),
+                by: client_id,
+                is_failure: rejection.is_some(),
+                detail,
+                ..plain
+            }
         }
-        EventData::Payment { client_id, payment, .. } => {
-            let amount = Currency::from_code(&payment.currency).map(|currency| currency.format_amount(payment.amount));
-            let reference = payment.reference.map(|reference| format!(", {reference}")).unwrap_or_default();
+        EventData::Payment {
+            client_id, payment, ..
+        } => {
+            let amount = Currency::from_code(&payment.currency)
+                .map(|currency| currency.format_amount(payment.amount));
+            let reference = payment
+                .reference
+                .map(|reference| format!(", {reference}"))
+                .unwrap_or_default();
             let detail = format!("{}{reference}", payment.method);
-            Line { title: format!("Paid: {}", amount.unwrap_or_default()), by: client_id, detail, ..plain }
+            Line {
+                title: format!("Paid: {}", amount.unwrap_or_default()),
+                by: client_id,
+                detail,
+                ..plain
+            }
         }
-        EventData::Refund { client_id, refund, .. } => {
-            let amount = Currency::from_code(&refund.currency).map(|currency| currency.format_amount(refund.amount));
+        EventData::Refund {
+            client_id, refund, ..
+        } => {
+            let amount = Currency::from_code(&refund.currency)
+                .map(|currency| currency.format_amount(refund.amount));
             let title = format!("Refunded: {}", amount.unwrap_or_default());
-            Line { title, by: client_id, detail: refund.reason.unwrap_or_default(), ..plain }
+            Line {
+                title,
+                by: client_id,
+                detail: refund.reason.unwrap_or_default(),
+                ..plain
+            }
         }
-        EventData::Shipment { client_id, shipment, .. } => {
+        EventData::Shipment {
+            client_id,
+            shipment,
+            ..
+        } => {
             let named = format!("Shipped: {}", shipment.external_shipment_id);
-            let tracking = [shipment.carrier, shipment.tracking_number].into_iter().flatten();
-            Line { title: named, by: client_id, detail: tracking.collect::<Vec<_>>().join(" "), ..plain }
+            let tracking = [shipment.carrier, shipment.tracking_number]
+                .into_iter()
+                .flatten();
+            Line {
+                title: named,
+                by: client_id,
+                detail: tracking.collect::<Vec<_>>().join(" "),
+                ..plain
+            }
         }
-        EventData::Mail { client_id, template, .. } => {
-            Line { title: "Mail to the customer".to_owned(), by: client_id, detail: template, ..plain }
-        }
-        EventData::Attempt { kind, number, ended_at, outcome: ended, detail } => {
+        EventData::Mail {
+            client_id,
+            template,
+            ..
+        } => Line {
+            title: "Mail to the customer".to_owned(),
+            by: client_id,
+            detail: template,
+            ..plain
+        },
+        EventData::Attempt {
+            kind,
+            number,
+            ended_at,
+            outcome: ended,
+            detail,
+        } => {
             let other = match kind {
                 Kind::Erp(_) => "ERP",
                 Kind::Mail => "Mail server",
                 Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => "Shop",
             };
-            let took = ended_at.map(|end| format!(" ({})", span(end - event.at))).unwrap_or_default();
+            let took = ended_at
+                .map(|end| format!(" ({})", span(end - event.at)))
+                .unwrap_or_default();
             Line {
-                title: format!("{other}, attempt {number}: {} {}", subject(kind), outcome(ended)),
+                title: format!(
+                    "{other}, attempt {number}: {} {}",
+                    subject(kind),
+                    outcome(ended)
+                ),
                 detail: format!("{}{took}", detail.unwrap_or_default()),
-                is_failure: !matches!(ended, None | Some(Outcome::Delivered | Outcome::AlreadyThere)),
+                is_failure: !matches!(
+                    ended,
+                    None | Some(Outcome::Delivered | Outcome::AlreadyThere)
+                ),
                 ..plain
             }
         }
         EventData::Decision(made) => {
-            let named = made.erp_reference.map(|name| format!(" as {name}")).unwrap_or_default();
+            let named = made
+                .erp_reference
+                .map(|name| format!(" as {name}"))
+                .unwrap_or_default();
             Line {
                 title: format!("Decided: {}{named}", decision(&made.decision)),
                 by: made.client_id,

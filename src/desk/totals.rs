@@ -19,20 +19,43 @@ pub struct Row {
 
 /// The rows from the subtotal to the total, without those that are unknown.
 pub fn of(order: &Order) -> Vec<Row> {
-    let taxes: Vec<_> = order.items.iter().flat_map(|line| &line.taxes).map(|tax| tax.amount).collect();
+    let taxes: Vec<_> = order
+        .items
+        .iter()
+        .flat_map(|line| &line.taxes)
+        .map(|tax| tax.amount)
+        .collect();
     let of_lines = if taxes.is_empty() { None } else { sum(taxes) };
-    let tax = order.totals.as_ref().and_then(|totals| totals.tax).or(of_lines);
-    let (tax_included, tax_on_top) = if order.prices_include_tax { (tax, None) } else { (None, tax) };
-    let net = order.totals.as_ref().and_then(|totals| totals.net).filter(|_| !order.prices_include_tax);
+    let tax = order
+        .totals
+        .as_ref()
+        .and_then(|totals| totals.tax)
+        .or(of_lines);
+    let (tax_included, tax_on_top) = if order.prices_include_tax {
+        (tax, None)
+    } else {
+        (None, tax)
+    };
+    let net = order
+        .totals
+        .as_ref()
+        .and_then(|totals| totals.net)
+        .filter(|_| !order.prices_include_tax);
     let subtotal = sum(order.items.iter().map(|line| line.total)).or(net);
     let total = order.gross();
-    let rest = total.zip(subtotal).map(|(total, subtotal)| total - subtotal - tax_on_top.unwrap_or_default());
+    let rest = total
+        .zip(subtotal)
+        .map(|(total, subtotal)| total - subtotal - tax_on_top.unwrap_or_default());
 
     known([
         ("Subtotal", subtotal, false),
         ("Tax", tax_on_top, false),
         (
-            if is_rounding(order, rest.unwrap_or_default()) { "Rounding" } else { "Not itemised" },
+            if is_rounding(order, rest.unwrap_or_default()) {
+                "Rounding"
+            } else {
+                "Not itemised"
+            },
             unless_zero(rest),
             false,
         ),
@@ -47,16 +70,34 @@ pub fn of_balance(balance: &Balance) -> Vec<Row> {
     let deducted = |amount: Decimal| unless_zero(Some(-amount));
     let owed = balance.owed();
     let is_overpaid = owed.is_some_and(|owed| owed > Decimal::ZERO);
-    let net_sale = balance.net_sale().filter(|_| balance.net_sale() != balance.total);
+    let net_sale = balance
+        .net_sale()
+        .filter(|_| balance.net_sale() != balance.total);
     let net_paid = Some(balance.net_paid()).filter(|net_paid| *net_paid != balance.paid);
     known([
         ("Credited", deducted(balance.credited()), false),
-        (if balance.is_cancelled { "Net sale, cancelled" } else { "Net sale" }, net_sale, true),
+        (
+            if balance.is_cancelled {
+                "Net sale, cancelled"
+            } else {
+                "Net sale"
+            },
+            net_sale,
+            true,
+        ),
         ("Paid", unless_zero(Some(balance.paid)), false),
         ("Refunded", deducted(balance.refunded), false),
         ("Not paid out", unless_zero(Some(balance.waived)), false),
         ("Net paid", net_paid, true),
-        (if is_overpaid { "Refund due" } else { "Outstanding" }, owed.map(|owed| owed.abs()), true),
+        (
+            if is_overpaid {
+                "Refund due"
+            } else {
+                "Outstanding"
+            },
+            owed.map(|owed| owed.abs()),
+            true,
+        ),
     ])
 }
 
@@ -65,13 +106,26 @@ fn unless_zero(amount: Option<Decimal>) -> Option<Decimal> {
 }
 
 fn known<const N: usize>(rows: [(&'static str, Option<Decimal>, bool); N]) -> Vec<Row> {
-    rows.into_iter().filter_map(|(label, amount, is_result)| Some(Row { label, amount: amount?, is_result })).collect()
+    rows.into_iter()
+        .filter_map(|(label, amount, is_result)| {
+            Some(Row {
+                label,
+                amount: amount?,
+                is_result,
+            })
+        })
+        .collect()
 }
 
 /// Whether the declared rounding and that of the lines explain a difference.
 fn is_rounding(order: &Order, difference: Decimal) -> bool {
-    let declared = order.totals.as_ref().and_then(|totals| totals.rounding).unwrap_or_default();
-    let tolerance = Currency::from_code(&order.currency).map(|currency| currency.tolerance(order.items.len()));
+    let declared = order
+        .totals
+        .as_ref()
+        .and_then(|totals| totals.rounding)
+        .unwrap_or_default();
+    let tolerance =
+        Currency::from_code(&order.currency).map(|currency| currency.tolerance(order.items.len()));
     (difference - declared).abs() <= tolerance.unwrap_or_default()
 }
 
@@ -87,27 +141,53 @@ mod tests {
         let body = json!({
             "customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": [line], "totals": totals
         });
-        let order = Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
+        let order =
+            Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
         let mut rows = super::of(&order);
-        rows.extend(super::of_balance(&Balance { total: order.gross(), paid: paid.into(), ..Balance::default() }));
-        rows.iter().map(|row| format!("{} {}", row.label, row.amount.normalize())).collect::<Vec<_>>().join(", ")
+        rows.extend(super::of_balance(&Balance {
+            total: order.gross(),
+            paid: paid.into(),
+            ..Balance::default()
+        }));
+        rows.iter()
+            .map(|row| format!("{} {}", row.label, row.amount.normalize()))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     #[test]
     fn the_rows_add_up() {
         let line = |total: &str| json!({"sku": "A", "qty": 1, "total": total, "taxes": [{"amount": "19"}]});
         assert_eq!(
-            rows(false, &line("100"), &json!({"net": "100", "tax": "19", "gross": "119"}), 50),
+            rows(
+                false,
+                &line("100"),
+                &json!({"net": "100", "tax": "19", "gross": "119"}),
+                50
+            ),
             "Subtotal 100, Tax 19, Total 119, Paid 50, Outstanding 69"
         );
         assert_eq!(
-            rows(true, &line("118.98"), &json!({"gross": "119", "rounding": "0.02"}), 119),
+            rows(
+                true,
+                &line("118.98"),
+                &json!({"gross": "119", "rounding": "0.02"}),
+                119
+            ),
             "Subtotal 118.98, Rounding 0.02, Total 119, Included tax 19, Paid 119, Outstanding 0"
         );
         assert_eq!(
-            rows(false, &json!({"sku": "A", "qty": 1, "total": "100"}), &json!({"gross": "119"}), 0),
+            rows(
+                false,
+                &json!({"sku": "A", "qty": 1, "total": "100"}),
+                &json!({"gross": "119"}),
+                0
+            ),
             "Subtotal 100, Not itemised 19, Total 119, Outstanding 119"
         );
-        assert_eq!(rows(false, &json!({"sku": "A", "qty": 1}), &Value::Null, 0), "");
+        assert_eq!(
+            rows(false, &json!({"sku": "A", "qty": 1}), &Value::Null, 0),
+            ""
+        );
     }
 }

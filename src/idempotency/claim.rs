@@ -88,7 +88,9 @@ pub struct ExistingClaim {
 pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbError> {
     let tenant_id = &request.tenant_id;
     let id = &request.operation_id;
-    let operation = operations::tenant_id.eq(claims::tenant_id).and(operations::operation_id.eq(id));
+    let operation = operations::tenant_id
+        .eq(claims::tenant_id)
+        .and(operations::operation_id.eq(id));
     let found: Option<ExistingClaim> = on_db!(db, conn => claims::table
         .inner_join(operations::table.on(operation))
         .filter(claims::tenant_id.eq(tenant_id))
@@ -112,7 +114,9 @@ pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbEr
         ))
         .get_result(conn)
         .optional())?;
-    found.filter(|claim| claim.remember_until.is_none_or(|end| end > claim.now)).ok_or(DbError::ClaimStale)
+    found
+        .filter(|claim| claim.remember_until.is_none_or(|end| end > claim.now))
+        .ok_or(DbError::ClaimStale)
 }
 
 impl ExistingClaim {
@@ -122,23 +126,34 @@ impl ExistingClaim {
     /// # Errors
     /// [`DbError::Bug`] if this version of the service cannot read the stored rows.
     pub fn replay_or_conflict(self, request: &RequestContext) -> Result<Outcome, DbError> {
-        let is_same = request.intent.matches(&self.fingerprint).map_err(|error| DbError::Bug(error.to_string()))?;
+        let is_same = request
+            .intent
+            .matches(&self.fingerprint)
+            .map_err(|error| DbError::Bug(error.to_string()))?;
         if !is_same {
             return Ok(Outcome::Conflict(Box::new(self.conflict(request))));
         }
-        let expires = self.replay_until.unwrap_or(self.now + request.retention.response_ttl);
+        let expires = self
+            .replay_until
+            .unwrap_or(self.now + request.retention.response_ttl);
         let is_expired = self.is_expired();
         match self.reply_body {
             Some(body) if !is_expired => {
                 let response = StoredResponse {
-                    status: u16::try_from(self.reply_status)
-                        .map_err(|_| DbError::Bug(format!("invalid stored status {}", self.reply_status)))?,
+                    status: u16::try_from(self.reply_status).map_err(|_| {
+                        DbError::Bug(format!("invalid stored status {}", self.reply_status))
+                    })?,
                     content_type: self.reply_content_type,
                     location: self.reply_location,
                     body,
                 };
                 let ttl_remaining = (expires - self.now).to_std().unwrap_or_default();
-                Ok(Outcome::Replay { operation_id: self.operation_id, response, expires, ttl_remaining })
+                Ok(Outcome::Replay {
+                    operation_id: self.operation_id,
+                    response,
+                    expires,
+                    ttl_remaining,
+                })
             }
             _ => Ok(Outcome::Expired(Box::new(self.expired()))),
         }
@@ -155,17 +170,27 @@ impl ExistingClaim {
             "This key was already used with a different payload. This request was not executed."
         };
         let details = match &self.field_digests {
-            Some(stored) if !self.is_expired() => difference::differences(&request.intent, stored, &self.fingerprint),
+            Some(stored) if !self.is_expired() => {
+                difference::differences(&request.intent, stored, &self.fingerprint)
+            }
             _ => Vec::new(),
         };
-        Problem { details, links: self.links(), ..Problem::new(Code::IdempotencyKeyConflict, detail) }
+        Problem {
+            details,
+            links: self.links(),
+            ..Problem::new(Code::IdempotencyKeyConflict, detail)
+        }
     }
 
     fn expired(&self) -> Problem {
         let detail = "This request was already executed, and its stored response has passed its TTL. \
             Nothing was executed now.";
         let problem = Problem::new(Code::IdempotencyKeyExpired, detail);
-        Problem { order_id: self.order_id.clone(), links: self.links(), ..problem }
+        Problem {
+            order_id: self.order_id.clone(),
+            links: self.links(),
+            ..problem
+        }
     }
 
     fn links(&self) -> Links {
@@ -264,24 +289,51 @@ struct OperationResult {
 
 fn succeeded(request: &RequestContext, output: CommandOutput) -> (StoredResponse, OperationResult) {
     let response = output.to_response(&request.operation_id);
-    let status = if output.has_message { Status::Processing } else { Status::Succeeded };
-    (response, OperationResult { status, error: None, order_id: output.order_id, resource: Some(output.path) })
+    let status = if output.has_message {
+        Status::Processing
+    } else {
+        Status::Succeeded
+    };
+    (
+        response,
+        OperationResult {
+            status,
+            error: None,
+            order_id: output.order_id,
+            resource: Some(output.path),
+        },
+    )
 }
 
-fn rejected(request: &RequestContext, problem: Problem) -> Result<(StoredResponse, OperationResult), DbError> {
+fn rejected(
+    request: &RequestContext,
+    problem: Problem,
+) -> Result<(StoredResponse, OperationResult), DbError> {
     let entry = problem.code.entry();
     if entry.storage != Storage::Stored {
-        return Err(DbError::Bug(format!("a command was rejected with {}, which must not be stored", entry.name)));
+        return Err(DbError::Bug(format!(
+            "a command was rejected with {}, which must not be stored",
+            entry.name
+        )));
     }
-    let problem = Problem { links: problem.links.with("operation", operation_path(&request.operation_id)), ..problem };
+    let problem = Problem {
+        links: problem
+            .links
+            .with("operation", operation_path(&request.operation_id)),
+        ..problem
+    };
     let response = StoredResponse {
         status: entry.status,
         content_type: "application/problem+json".to_owned(),
         location: None,
         body: problem.body(&request.trace_id, Some(request.key.as_str())),
     };
-    let result =
-        OperationResult { status: Status::Failed, error: Some(entry.name), order_id: problem.order_id, resource: None };
+    let result = OperationResult {
+        status: Status::Failed,
+        error: Some(entry.name),
+        order_id: problem.order_id,
+        resource: None,
+    };
     Ok((response, result))
 }
 
@@ -319,8 +371,14 @@ pub fn trial_write(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
 pub fn claim_and_release(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
     // The space keeps this apart from every valid key.
     let key = format!("trial {}", uuid::Uuid::new_v4());
-    let claim =
-        NewClaim { tenant_id, client_id: "", command: "", idempotency_key: &key, fingerprint: "", operation_id: "" };
+    let claim = NewClaim {
+        tenant_id,
+        client_id: "",
+        command: "",
+        idempotency_key: &key,
+        fingerprint: "",
+        operation_id: "",
+    };
     insert(db, &claim)?;
     on_db!(db, conn => diesel::delete(claims::table.find((tenant_id, "", "", &key))).execute(conn))?;
     Ok(())

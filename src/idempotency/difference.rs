@@ -29,17 +29,24 @@ const MAX_UNKNOWN_NAME: usize = 64;
 /// Never: a map of strings always serializes.
 #[must_use]
 pub fn field_digests(intent: &Intent, fingerprint: &Fingerprint) -> String {
-    serde_json::to_string(&digests(intent, fingerprint.as_str())).expect("a map of strings serializes")
+    serde_json::to_string(&digests(intent, fingerprint.as_str()))
+        .expect("a map of strings serializes")
 }
 
 fn digests<'a>(intent: &'a Intent, key: &str) -> BTreeMap<&'a str, String> {
     let fields = intent.normal.as_object().unwrap_or_default();
-    let (known, mut others): (Vec<_>, Vec<_>) = fields.iter().partition(|(name, _)| intent.table.field(name).is_some());
+    let (known, mut others): (Vec<_>, Vec<_>) = fields
+        .iter()
+        .partition(|(name, _)| intent.table.field(name).is_some());
     others.retain(|(name, _)| name.len() <= MAX_UNKNOWN_NAME);
     others.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     others.truncate(MAX_UNKNOWN);
     let mac = Hmac::new_from_slice(key.as_bytes()).expect("a key of any length is allowed");
-    known.into_iter().chain(others).map(|(name, value)| (name.as_ref(), digest(mac.clone(), value))).collect()
+    known
+        .into_iter()
+        .chain(others)
+        .map(|(name, value)| (name.as_ref(), digest(mac.clone(), value)))
+        .collect()
 }
 
 fn digest(mut mac: Hmac<Sha256>, value: &Json) -> String {
@@ -52,18 +59,32 @@ fn digest(mut mac: Hmac<Sha256>, value: &Json) -> String {
 /// differs.
 #[must_use]
 pub fn differences(intent: &Intent, stored: &str, fingerprint: &str) -> Vec<Violation> {
-    let Ok(first) = serde_json::from_str::<BTreeMap<String, String>>(stored) else { return Vec::new() };
+    let Ok(first) = serde_json::from_str::<BTreeMap<String, String>>(stored) else {
+        return Vec::new();
+    };
     let current = digests(intent, fingerprint);
-    let mut names: Vec<&str> = first.keys().map(String::as_str).chain(current.keys().copied()).collect();
+    let mut names: Vec<&str> = first
+        .keys()
+        .map(String::as_str)
+        .chain(current.keys().copied())
+        .collect();
     names.sort_unstable();
     names.dedup();
-    names.into_iter().filter(|name| first.get(*name) != current.get(name)).map(differs).collect()
+    names
+        .into_iter()
+        .filter(|name| first.get(*name) != current.get(name))
+        .map(differs)
+        .collect()
 }
 
 /// The entry in a conflict's `details` for the top-level field `name`.
 pub(crate) fn differs(name: &str) -> Violation {
     let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
-    Violation::new(pointer, "Differs", "This field differs from the first request with this key.")
+    Violation::new(
+        pointer,
+        "Differs",
+        "This field differs from the first request with this key.",
+    )
 }
 
 #[cfg(test)]
@@ -106,7 +127,9 @@ mod tests {
 
     #[test]
     fn the_number_of_unknown_fields_is_capped() {
-        let fields: Vec<String> = (0..5_000).map(|number| format!(r#""m{number}":1"#)).collect();
+        let fields: Vec<String> = (0..5_000)
+            .map(|number| format!(r#""m{number}":1"#))
+            .collect();
         let long_name = "n".repeat(MAX_UNKNOWN_NAME + 1);
         let body = format!(r#"{{"note":"a",{},"{long_name}":1}}"#, fields.join(","));
         assert_eq!(pointers(&body, r#"{"note":"a"}"#).len(), MAX_UNKNOWN);
@@ -115,8 +138,11 @@ mod tests {
     #[test]
     fn equivalent_notation_is_not_a_difference() {
         assert!(
-            pointers(r#"{"currency":"eur","items":[{"qty":"2.0"}]}"#, r#"{"items":[{"qty":2}],"currency":"EUR"}"#)
-                .is_empty()
+            pointers(
+                r#"{"currency":"eur","items":[{"qty":"2.0"}]}"#,
+                r#"{"items":[{"qty":2}],"currency":"EUR"}"#
+            )
+            .is_empty()
         );
     }
 
@@ -126,6 +152,9 @@ mod tests {
             let intent = intent(body);
             digests(&intent, Fingerprint::of(&intent).as_str())["note"].clone()
         };
-        assert_ne!(digest_of_note(r#"{"note":"x"}"#), digest_of_note(r#"{"note":"x","channel":"y"}"#));
+        assert_ne!(
+            digest_of_note(r#"{"note":"x"}"#),
+            digest_of_note(r#"{"note":"x","channel":"y"}"#)
+        );
     }
 }

@@ -43,7 +43,9 @@ pub struct Fingerprint(String);
 /// A stored fingerprint has a version that this release does not know, because a newer release
 /// wrote it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown fingerprint version {0:?}, written by a newer release; complete the rollout or the rollback")]
+#[error(
+    "unknown fingerprint version {0:?}, written by a newer release; complete the rollout or the rollback"
+)]
 pub struct UnknownVersion(String);
 
 impl Fingerprint {
@@ -70,7 +72,10 @@ impl Intent {
     /// The decoded path parameter `name`, or an empty string if the route has none by that name.
     #[must_use]
     pub fn parameter(&self, name: &str) -> &str {
-        self.parameters.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
+        self.parameters
+            .iter()
+            .find(|(known, _)| known == name)
+            .map_or("", |(_, value)| value)
     }
 
     /// Validates the body and converts it to `T`.
@@ -103,8 +108,13 @@ struct Versions {
     previous: &'static [Version],
 }
 
-static VERSIONS: Versions =
-    Versions { current: Version { name: CURRENT_VERSION, digest: digest_v1 }, previous: PREVIOUS };
+static VERSIONS: Versions = Versions {
+    current: Version {
+        name: CURRENT_VERSION,
+        digest: digest_v1,
+    },
+    previous: PREVIOUS,
+};
 
 /// No older version has ever been released.
 #[cfg(not(test))]
@@ -116,7 +126,11 @@ const PREVIOUS: &[Version] = &[tests::V0];
 
 impl Versions {
     fn fingerprint(&self, intent: &Intent) -> Fingerprint {
-        Fingerprint(format!("{}:{}", self.current.name, hex::encode((self.current.digest)(intent))))
+        Fingerprint(format!(
+            "{}:{}",
+            self.current.name,
+            hex::encode((self.current.digest)(intent))
+        ))
     }
 
     fn matches(&self, intent: &Intent, stored: &str) -> Result<bool, UnknownVersion> {
@@ -178,7 +192,10 @@ pub(crate) mod tests {
     use model::order::Order;
 
     /// An older version, which hashed the body without normalising it.
-    pub(crate) const V0: Version = Version { name: "v0", digest: digest_v0 };
+    pub(crate) const V0: Version = Version {
+        name: "v0",
+        digest: digest_v0,
+    };
 
     fn digest_v0(intent: &Intent) -> [u8; 32] {
         Sha256::digest(intent.body.canonical()).into()
@@ -199,8 +216,14 @@ pub(crate) mod tests {
     }
 
     static NEXT_RELEASE: Versions = Versions {
-        current: Version { name: "v2", digest: digest_v2 },
-        previous: &[Version { name: "v1", digest: digest_v1 }],
+        current: Version {
+            name: "v2",
+            digest: digest_v2,
+        },
+        previous: &[Version {
+            name: "v1",
+            digest: digest_v1,
+        }],
     };
 
     fn intent(body: &Json) -> Intent {
@@ -228,8 +251,14 @@ pub(crate) mod tests {
         let stored = VERSIONS.fingerprint(&intent(&sent));
 
         assert!(stored.as_str().starts_with("v1:"));
-        assert_eq!(NEXT_RELEASE.matches(&intent(&retried), stored.as_str()), Ok(true));
-        assert_eq!(NEXT_RELEASE.matches(&intent(&other), stored.as_str()), Ok(false));
+        assert_eq!(
+            NEXT_RELEASE.matches(&intent(&retried), stored.as_str()),
+            Ok(true)
+        );
+        assert_eq!(
+            NEXT_RELEASE.matches(&intent(&other), stored.as_str()),
+            Ok(false)
+        );
     }
 
     #[test]
@@ -239,8 +268,17 @@ pub(crate) mod tests {
         let stored = NEXT_RELEASE.fingerprint(&intent(&sent));
 
         assert!(stored.as_str().starts_with("v2:"));
-        assert_eq!(NEXT_RELEASE.matches(&intent(&sent), stored.as_str()), Ok(true));
-        assert_eq!(NEXT_RELEASE.matches(&intent(&reordered), stored.as_str()), Ok(false));
-        assert_eq!(VERSIONS.matches(&intent(&sent), stored.as_str()), Err(UnknownVersion("v2".to_owned())));
+        assert_eq!(
+            NEXT_RELEASE.matches(&intent(&sent), stored.as_str()),
+            Ok(true)
+        );
+        assert_eq!(
+            NEXT_RELEASE.matches(&intent(&reordered), stored.as_str()),
+            Ok(false)
+        );
+        assert_eq!(
+            VERSIONS.matches(&intent(&sent), stored.as_str()),
+            Err(UnknownVersion("v2".to_owned()))
+        );
     }
 }

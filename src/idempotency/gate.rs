@@ -40,13 +40,25 @@ impl Gate {
     ///
     /// Locks are separate for each pool `generation`: a request that hangs on a frozen primary
     /// never drops its permit, and must not block its retry after the failover.
-    pub async fn enter(&self, generation: u64, operation_id: &str, deadline: Instant) -> Option<Permit> {
+    pub async fn enter(
+        &self,
+        generation: u64,
+        operation_id: &str,
+        deadline: Instant,
+    ) -> Option<Permit> {
         let lock = self.lock_for((generation, operation_id.to_owned()));
         let guard = match Arc::clone(&lock.mutex).try_lock_owned() {
             Ok(guard) => guard,
-            Err(_) => tokio::time::timeout_at(deadline.into(), Arc::clone(&lock.mutex).lock_owned()).await.ok()?,
+            Err(_) => {
+                tokio::time::timeout_at(deadline.into(), Arc::clone(&lock.mutex).lock_owned())
+                    .await
+                    .ok()?
+            }
         };
-        Some(Permit { _guard: guard, _lock: lock })
+        Some(Permit {
+            _guard: guard,
+            _lock: lock,
+        })
     }
 
     fn lock_for(&self, key: Key) -> Arc<KeyLock> {
@@ -54,7 +66,11 @@ impl Gate {
         if let Some(lock) = locks.get(&key).and_then(Weak::upgrade) {
             return lock;
         }
-        let lock = Arc::new(KeyLock { mutex: Arc::default(), key: key.clone(), locks: Arc::clone(&self.locks) });
+        let lock = Arc::new(KeyLock {
+            mutex: Arc::default(),
+            key: key.clone(),
+            locks: Arc::clone(&self.locks),
+        });
         locks.insert(key, Arc::downgrade(&lock));
         lock
     }
@@ -64,7 +80,10 @@ impl Drop for KeyLock {
     fn drop(&mut self) {
         let mut locks = map(&self.locks);
         // Another request may already have replaced the entry.
-        if locks.get(&self.key).is_some_and(|lock| lock.strong_count() == 0) {
+        if locks
+            .get(&self.key)
+            .is_some_and(|lock| lock.strong_count() == 0)
+        {
             locks.remove(&self.key);
         }
     }

@@ -29,7 +29,10 @@ impl IdempotencyKey {
     /// or repeated, even with equal values.
     pub fn from_headers(values: &[&[u8]]) -> Result<IdempotencyKey, Problem> {
         match values {
-            [] => Err(Problem::new(Code::IdempotencyKeyMissing, "The request has no Idempotency-Key header.")),
+            [] => Err(Problem::new(
+                Code::IdempotencyKeyMissing,
+                "The request has no Idempotency-Key header.",
+            )),
             [value] => IdempotencyKey::from_value(value),
             _ => Err(invalid("The Idempotency-Key header is repeated.")),
         }
@@ -37,17 +40,29 @@ impl IdempotencyKey {
 
     fn from_value(value: &[u8]) -> Result<IdempotencyKey, Problem> {
         let value = trim_whitespace(value);
-        let key = if value.starts_with(b"\"") { unquote(value)?.into_bytes() } else { value.to_vec() };
+        let key = if value.starts_with(b"\"") {
+            unquote(value)?.into_bytes()
+        } else {
+            value.to_vec()
+        };
         if key.is_empty() {
             return Err(invalid("The key is empty."));
         }
         if let Some(position) = key.iter().position(|byte| !byte.is_ascii_graphic()) {
-            return Err(invalid(format!("Byte {} of the key is not a visible ASCII character.", position + 1)));
+            return Err(invalid(format!(
+                "Byte {} of the key is not a visible ASCII character.",
+                position + 1
+            )));
         }
         if key.len() > MAX_LENGTH {
-            return Err(invalid(format!("The key has {} characters; at most {MAX_LENGTH} are allowed.", key.len())));
+            return Err(invalid(format!(
+                "The key has {} characters; at most {MAX_LENGTH} are allowed.",
+                key.len()
+            )));
         }
-        Ok(IdempotencyKey(String::from_utf8(key).expect("visible ASCII is UTF-8")))
+        Ok(IdempotencyKey(
+            String::from_utf8(key).expect("visible ASCII is UTF-8"),
+        ))
     }
 
     /// The key as text, without quotes.
@@ -74,8 +89,13 @@ fn trim_whitespace(mut value: &[u8]) -> &[u8] {
 /// and ignoring them now would prevent giving them a meaning later.
 fn unquote(value: &[u8]) -> Result<String, Problem> {
     match Parser::new(value).parse::<Item>() {
-        Ok(Item { bare_item: BareItem::String(content), params }) if params.is_empty() => Ok(content.into()),
-        _ => Err(invalid("The key starts with a quote, but is not a single quoted string (RFC 8941).")),
+        Ok(Item {
+            bare_item: BareItem::String(content),
+            params,
+        }) if params.is_empty() => Ok(content.into()),
+        _ => Err(invalid(
+            "The key starts with a quote, but is not a single quoted string (RFC 8941).",
+        )),
     }
 }
 
@@ -90,11 +110,15 @@ mod tests {
 
     fn key(value: &[u8]) -> String {
         let key = IdempotencyKey::from_headers(&[value]);
-        key.unwrap_or_else(|problem| panic!("{value:?}: {}", problem.detail)).as_str().to_owned()
+        key.unwrap_or_else(|problem| panic!("{value:?}: {}", problem.detail))
+            .as_str()
+            .to_owned()
     }
 
     fn rejection(values: &[&[u8]]) -> Code {
-        IdempotencyKey::from_headers(values).expect_err("the key is invalid").code
+        IdempotencyKey::from_headers(values)
+            .expect_err("the key is invalid")
+            .code
     }
 
     #[test]
@@ -105,7 +129,11 @@ mod tests {
     #[test]
     fn an_empty_or_blank_value_is_invalid() {
         for value in ["", " ", "\t", " \t ", "\"\"", " \"\" ", "\" \"", "\"   \""] {
-            assert_eq!(rejection(&[value.as_bytes()]), Code::IdempotencyKeyInvalid, "{value:?}");
+            assert_eq!(
+                rejection(&[value.as_bytes()]),
+                Code::IdempotencyKeyInvalid,
+                "{value:?}"
+            );
         }
     }
 
@@ -137,7 +165,11 @@ mod tests {
             b"a\x1b[31m",
         ];
         for value in values {
-            assert_eq!(rejection(&[value]), Code::IdempotencyKeyInvalid, "{value:?}");
+            assert_eq!(
+                rejection(&[value]),
+                Code::IdempotencyKeyInvalid,
+                "{value:?}"
+            );
         }
     }
 
@@ -159,8 +191,21 @@ mod tests {
 
     #[test]
     fn a_malformed_quoted_string_is_invalid() {
-        for value in [r#"""#, r#""k"#, r#""k"x"#, r#""k";p=1"#, r#""k";p"#, r#""k", "l""#, r#""a\b""#, r#""k" x"#] {
-            assert_eq!(rejection(&[value.as_bytes()]), Code::IdempotencyKeyInvalid, "{value}");
+        for value in [
+            r#"""#,
+            r#""k"#,
+            r#""k"x"#,
+            r#""k";p=1"#,
+            r#""k";p"#,
+            r#""k", "l""#,
+            r#""a\b""#,
+            r#""k" x"#,
+        ] {
+            assert_eq!(
+                rejection(&[value.as_bytes()]),
+                Code::IdempotencyKeyInvalid,
+                "{value}"
+            );
         }
         let not_ascii = "\"klju\u{10d}\"".as_bytes();
         assert_eq!(rejection(&[not_ascii]), Code::IdempotencyKeyInvalid);
@@ -171,8 +216,17 @@ mod tests {
         let longest = "x".repeat(MAX_LENGTH);
         assert_eq!(key(longest.as_bytes()), longest);
         assert_eq!(key(format!("\"{longest}\"").as_bytes()), longest);
-        assert_eq!(key(format!("\"{}\"", r"\\".repeat(MAX_LENGTH)).as_bytes()), r"\".repeat(MAX_LENGTH));
-        assert_eq!(rejection(&[format!("{longest}x").as_bytes()]), Code::IdempotencyKeyInvalid);
-        assert_eq!(rejection(&[format!("\"{longest}x\"").as_bytes()]), Code::IdempotencyKeyInvalid);
+        assert_eq!(
+            key(format!("\"{}\"", r"\\".repeat(MAX_LENGTH)).as_bytes()),
+            r"\".repeat(MAX_LENGTH)
+        );
+        assert_eq!(
+            rejection(&[format!("{longest}x").as_bytes()]),
+            Code::IdempotencyKeyInvalid
+        );
+        assert_eq!(
+            rejection(&[format!("\"{longest}x\"").as_bytes()]),
+            Code::IdempotencyKeyInvalid
+        );
     }
 }

@@ -39,7 +39,9 @@ impl Status {
 /// before the retention job deletes them.
 #[diesel::dsl::auto_type]
 pub(crate) fn retained() -> _ {
-    operations::remember_until.is_null().or(operations::remember_until.gt(db::Clock.nullable()))
+    operations::remember_until
+        .is_null()
+        .or(operations::remember_until.gt(db::Clock.nullable()))
 }
 
 /// Sets the status and error code of those `operation_ids` that are not yet final. A final status

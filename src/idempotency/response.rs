@@ -47,7 +47,10 @@ impl CommandOutput {
 
     /// The JSON body of the response.
     fn body(&self, operation_id: &str) -> String {
-        let links = [("self", self.path.as_str().into()), ("operation", Json::Text(operation_path(operation_id)))];
+        let links = [
+            ("self", self.path.as_str().into()),
+            ("operation", Json::Text(operation_path(operation_id))),
+        ];
         Json::object([
             ("status", self.state.into()),
             (self.id_field, self.id.as_str().into()),
@@ -112,9 +115,20 @@ impl StoredResponse {
             return None;
         }
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
-        let code = body["error"].as_str().and_then(Code::named).unwrap_or(Code::InternalError);
-        let violations = body["details"].as_array().into_iter().flatten().filter_map(|item| item["message"].as_str());
-        let messages: Vec<&str> = body["detail"].as_str().into_iter().chain(violations).collect();
+        let code = body["error"]
+            .as_str()
+            .and_then(Code::named)
+            .unwrap_or(Code::InternalError);
+        let violations = body["details"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|item| item["message"].as_str());
+        let messages: Vec<&str> = body["detail"]
+            .as_str()
+            .into_iter()
+            .chain(violations)
+            .collect();
         Some(Problem::new(code, messages.join(" ")))
     }
 }
@@ -175,6 +189,9 @@ pub fn in_progress(operation_id: &str) -> Problem {
     Problem {
         after_seconds: Some(IN_PROGRESS_RETRY_AFTER),
         links: Links::default().with("operation", operation_path(operation_id)),
-        ..Problem::new(Code::IdempotencyKeyInProgress, "Another request with this key is still being processed.")
+        ..Problem::new(
+            Code::IdempotencyKeyInProgress,
+            "Another request with this key is still being processed.",
+        )
     }
 }

@@ -12,7 +12,10 @@ const ROW_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_ROW_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The open transaction of a command.
-#[allow(missing_debug_implementations, reason = "Diesel connections do not implement Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "Diesel connections do not implement Debug"
+)]
 pub struct Tx<'a> {
     /// The connection, inside the transaction.
     pub db: &'a mut Db,

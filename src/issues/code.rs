@@ -133,7 +133,8 @@ impl IssueCode {
     ];
 
     /// Issues about a refund that the customer has got, and that the ledger counts only once they are closed.
-    pub const UNRECORDED_REFUNDS: &[IssueCode] = &[IssueCode::RefundAwaitingDetails, IssueCode::RefundNotSent];
+    pub const UNRECORDED_REFUNDS: &[IssueCode] =
+        &[IssueCode::RefundAwaitingDetails, IssueCode::RefundNotSent];
 
     /// Issues that a response of the shop's API can end. Each poll fetches such orders again.
     pub const AWAITING_SHOP: &[IssueCode] = &[
@@ -179,8 +180,14 @@ impl IssueCode {
     #[must_use]
     pub fn follows_figures(self) -> bool {
         use IssueCode as C;
-        matches!(self, C::PaidNotRefunded | C::PaymentDue | C::GoodsStopped | C::GoodsReturned | C::InvoicingIncomplete)
-            || IssueCode::COMPARED.contains(&self)
+        matches!(
+            self,
+            C::PaidNotRefunded
+                | C::PaymentDue
+                | C::GoodsStopped
+                | C::GoodsReturned
+                | C::InvoicingIncomplete
+        ) || IssueCode::COMPARED.contains(&self)
     }
 
     /// Whether closing the issue accepts a difference between the shop and the ERP.
@@ -194,7 +201,10 @@ impl IssueCode {
     pub fn is_of_inbox(self) -> bool {
         use IssueCode as C;
         !self.follows_figures()
-            && !matches!(self, C::ParcelNotRecorded | C::ChangeRejected | C::StockUnknown | C::StockRejected)
+            && !matches!(
+                self,
+                C::ParcelNotRecorded | C::ChangeRejected | C::StockUnknown | C::StockRejected
+            )
     }
 
     /// Whether [`Params::detail`] is an error message, which is not written for a clerk.
@@ -202,7 +212,11 @@ impl IssueCode {
         use IssueCode as C;
         matches!(
             self,
-            C::EventUnreadable | C::OrderUnreadable | C::ImportRejected | C::ChangeRejected | C::ParcelNotRecorded
+            C::EventUnreadable
+                | C::OrderUnreadable
+                | C::ImportRejected
+                | C::ChangeRejected
+                | C::ParcelNotRecorded
         ) || IssueCode::AWAITING_SHOP.contains(&self)
     }
 
@@ -215,8 +229,17 @@ impl IssueCode {
     /// Whether an operator can resolve the issue by importing the order as it is.
     #[must_use]
     pub fn allows_import(self) -> bool {
-        use IssueCode::{ImportUnconfirmed, PurchaseBackdated, PurchaseDateUnknown, StaleSnapshot, UnknownStatus};
-        matches!(self, UnknownStatus | PurchaseDateUnknown | PurchaseBackdated | StaleSnapshot | ImportUnconfirmed)
+        use IssueCode::{
+            ImportUnconfirmed, PurchaseBackdated, PurchaseDateUnknown, StaleSnapshot, UnknownStatus,
+        };
+        matches!(
+            self,
+            UnknownStatus
+                | PurchaseDateUnknown
+                | PurchaseBackdated
+                | StaleSnapshot
+                | ImportUnconfirmed
+        )
     }
 
     /// Whether a closed issue is kept for ever, because it prevents a command: the operator has
@@ -300,14 +323,20 @@ impl Issue {
     /// An issue without subject and parameters.
     #[must_use]
     pub fn new(code: IssueCode) -> Issue {
-        Issue { code, subject: String::new(), params: Params::default() }
+        Issue {
+            code,
+            subject: String::new(),
+            params: Params::default(),
+        }
     }
 
     /// The issue of a refund that the shop has deleted, and whose credit note stays in the ERP.
     #[must_use]
     pub fn refund_deleted(channel: &str, external_order_id: &str, refund_id: &str) -> Issue {
         let subject = refund_subject(channel, external_order_id, &format!("{refund_id}/deleted"));
-        Issue::new(IssueCode::RefundDeleted).subject(&subject).value(refund_id)
+        Issue::new(IssueCode::RefundDeleted)
+            .subject(&subject)
+            .value(refund_id)
     }
 
     /// Whether both are the same issue, whatever their parameters.
@@ -319,7 +348,10 @@ impl Issue {
     /// Sets the subject.
     #[must_use]
     pub fn subject(self, subject: &str) -> Issue {
-        Issue { subject: subject.to_owned(), ..self }
+        Issue {
+            subject: subject.to_owned(),
+            ..self
+        }
     }
 
     /// Sets [`Params::value`].
@@ -364,7 +396,11 @@ impl Issue {
 
     /// Sets [`Params::amount`] and [`Params::currency`].
     #[must_use]
-    pub fn amount(mut self, amount: rust_decimal::Decimal, currency: crate::money::Currency) -> Issue {
+    pub fn amount(
+        mut self,
+        amount: rust_decimal::Decimal,
+        currency: crate::money::Currency,
+    ) -> Issue {
         self.params.amount = Some(format!("{amount:.*}", currency.minor_digits() as usize));
         self.params.currency = Some(currency.code().to_owned());
         self
@@ -389,7 +425,11 @@ impl Issue {
                 Some("To always import this status, add it to 'bought' with 'shop set --settings'")
             }
             IssueCode::StockUnknown => Some("'stock preview' lists them all"),
-            code => self.params.detail.as_deref().filter(|_| code.quotes_error()),
+            code => self
+                .params
+                .detail
+                .as_deref()
+                .filter(|_| code.quotes_error()),
         };
         text.map(sentence)
     }
@@ -397,26 +437,59 @@ impl Issue {
     /// Tells the operator what happened and what to do.
     #[must_use]
     pub fn main_text(&self) -> String {
-        let Params { amount, currency, value, detail, erp_reference, text, .. } = &self.params;
+        let Params {
+            amount,
+            currency,
+            value,
+            detail,
+            erp_reference,
+            text,
+            ..
+        } = &self.params;
         if let Some(text) = text {
             return text.clone();
         }
-        let amount = amount.as_ref().zip(currency.as_ref()).map(|(amount, currency)| format!(" ({amount} {currency})"));
-        let detail = detail.as_deref().filter(|_| !self.code.quotes_error()).map(sentence);
+        let amount = amount
+            .as_ref()
+            .zip(currency.as_ref())
+            .map(|(amount, currency)| format!(" ({amount} {currency})"));
+        let detail = detail
+            .as_deref()
+            .filter(|_| !self.code.quotes_error())
+            .map(sentence);
         let (what, advice) = template(self.code);
         let what = what.replace("{amount}", &amount.unwrap_or_default());
         let what = what.replace("{value}", value.as_deref().unwrap_or("?"));
-        let sale = erp_reference.as_ref().map(|name| format!("The sale is {name}.")).unwrap_or_default();
-        let parts = [what.as_str(), detail.as_deref().unwrap_or_default(), advice, &sale];
-        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
+        let sale = erp_reference
+            .as_ref()
+            .map(|name| format!("The sale is {name}."))
+            .unwrap_or_default();
+        let parts = [
+            what.as_str(),
+            detail.as_deref().unwrap_or_default(),
+            advice,
+            &sale,
+        ];
+        parts
+            .into_iter()
+            .filter(|part| !part.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 }
 
 fn sentence(text: &str) -> String {
     let mut characters = text.trim_end_matches('.').chars();
-    let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
+    let first: String = characters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .collect();
     let rest = characters.as_str();
-    format!("{first}{rest}{}", if rest.ends_with('?') { "" } else { "." })
+    format!(
+        "{first}{rest}{}",
+        if rest.ends_with('?') { "" } else { "." }
+    )
 }
 
 /// What happened, and what to do. [`Params::detail`] is shown between the two, unless it is an error.
@@ -437,13 +510,18 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Enter nothing in the ERP by hand: it would arrive twice.",
         ),
         C::DeliveryDiffers => ("", ""),
-        C::EventUnreadable => {
-            ("The shop sent something that is not an order.", "Have an administrator check its webhooks.")
-        }
-        C::OrderUnreadable => ("The shop's order cannot be read.", "Correct and save it in the shop."),
-        C::OrderIncomplete => {
-            ("The shop sent the order without its details.", "Check it in the shop, and save it again.")
-        }
+        C::EventUnreadable => (
+            "The shop sent something that is not an order.",
+            "Have an administrator check its webhooks.",
+        ),
+        C::OrderUnreadable => (
+            "The shop's order cannot be read.",
+            "Correct and save it in the shop.",
+        ),
+        C::OrderIncomplete => (
+            "The shop sent the order without its details.",
+            "Check it in the shop, and save it again.",
+        ),
         C::StaleSnapshot => (
             "The shop sent {value} that a newer version of the order lacks. Was its clock put back?",
             "Check the order in the shop and save it again.",
@@ -453,15 +531,18 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              restored from a backup?",
             "Nothing about this id is sent to the ERP any more. To deliver the new order, create it again in the shop.",
         ),
-        C::ImportRejected => {
-            ("The order could not be imported.", "Correct it in the shop, or the setting that is named.")
-        }
-        C::UnknownStatus => {
-            ("The order has the custom status '{value}'. Was it purchased?", "If so, import it. If not, choose Done.")
-        }
-        C::PurchaseDateUnknown => {
-            ("The checkout began before the first day of imports, and the purchase date is unknown.", IMPORT)
-        }
+        C::ImportRejected => (
+            "The order could not be imported.",
+            "Correct it in the shop, or the setting that is named.",
+        ),
+        C::UnknownStatus => (
+            "The order has the custom status '{value}'. Was it purchased?",
+            "If so, import it. If not, choose Done.",
+        ),
+        C::PurchaseDateUnknown => (
+            "The checkout began before the first day of imports, and the purchase date is unknown.",
+            IMPORT,
+        ),
         C::PurchaseBackdated => (
             "The shop reports a new purchase, but dates it before the first day of imports. Is its clock behind?",
             IMPORT,
@@ -479,16 +560,26 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "If not, import it. If it was entered by hand, make any change there too, and choose Done.",
         ),
         C::OrderChanged => ("The shop has changed the order: {value}.", CHANGE_BY_HAND),
-        C::ChangeConflict => ("The shop has changed the order: {value}. It was also corrected here.", CHANGE_BY_HAND),
-        C::ChangeReverted => ("The shop has reverted its change of the order.", "Revert it in the ERP by hand, too."),
-        C::OrderDeleted => {
-            ("The shop has deleted the order, which is still being delivered.", "To stop the delivery, cancel it here.")
-        }
+        C::ChangeConflict => (
+            "The shop has changed the order: {value}. It was also corrected here.",
+            CHANGE_BY_HAND,
+        ),
+        C::ChangeReverted => (
+            "The shop has reverted its change of the order.",
+            "Revert it in the ERP by hand, too.",
+        ),
+        C::OrderDeleted => (
+            "The shop has deleted the order, which is still being delivered.",
+            "To stop the delivery, cancel it here.",
+        ),
         C::OrderReopened => (
             "The order is active in the shop again, but cancelled here.",
             "If it is to be delivered, create a new order in the shop. If not, return any payment.",
         ),
-        C::ReopenWaiting => ("The order is active in the shop again, and is not reopened yet.", ""),
+        C::ReopenWaiting => (
+            "The order is active in the shop again, and is not reopened yet.",
+            "",
+        ),
         C::PaymentFailed => (
             "The payment has failed in the shop, and the order is still being delivered.",
             "Check the payment. To stop the goods, cancel the order in the shop.",
@@ -497,17 +588,30 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The shop has refunded goods that have not shipped, and the ERP still has them on the delivery.",
             "Remove them from the delivery, and make sure that they are credited only once.",
         ),
-        C::ChangeRejected => ("The ERP did not apply a change: {value}.", "Make it in the ERP by hand."),
-        C::PaidNotRefunded => ("The customer has paid for something that is not delivered{amount}.", ""),
+        C::ChangeRejected => (
+            "The ERP did not apply a change: {value}.",
+            "Make it in the ERP by hand.",
+        ),
+        C::PaidNotRefunded => (
+            "The customer has paid for something that is not delivered{amount}.",
+            "",
+        ),
         C::PaymentDue => (
             "The order was raised after its payment, and the rest is unpaid{amount}.",
             "Collect it and record it on the order's page, or take the change back. Done lets the order ship unpaid.",
         ),
-        C::GoodsStopped => {
-            ("The order may not ship: {value}.", "Resume it in the shop if it is to be delivered, or cancel it.")
-        }
-        C::ShortDelivery => ("The ERP has not shipped {value}, and has no delivery for it.", ""),
-        C::ExcessDelivery => ("The ERP delivers {value} more than the customer is to get.", ""),
+        C::GoodsStopped => (
+            "The order may not ship: {value}.",
+            "Resume it in the shop if it is to be delivered, or cancel it.",
+        ),
+        C::ShortDelivery => (
+            "The ERP has not shipped {value}, and has no delivery for it.",
+            "",
+        ),
+        C::ExcessDelivery => (
+            "The ERP delivers {value} more than the customer is to get.",
+            "",
+        ),
         C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
         C::PaymentDiffers => ("A payment in the ERP differs from the order.", ""),
         C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
@@ -516,9 +620,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "If it has yet to ship, have an administrator export it again, or cancel it. If it is cancelled, reverse \
              any invoice. Then, or if the sale was entered by hand, accept this.",
         ),
-        C::GoodsReturned => {
-            ("The ERP has received the return {value}.", "Refund those goods in the shop, or send a replacement.")
-        }
+        C::GoodsReturned => (
+            "The ERP has received the return {value}.",
+            "Refund those goods in the shop, or send a replacement.",
+        ),
         C::CancelledAfterShipping => (
             "The sale is cancelled in the ERP, but goods have been shipped.",
             "Refund in the shop what the customer does not keep.",
@@ -527,7 +632,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The order is cancelled, but its sale is active in the ERP.",
             "Reopen the order in the shop, or cancel the sale again.",
         ),
-        C::ParcelNotRecorded => ("The parcel {value} did not reach the shop.", "Enter it in the shop by hand."),
+        C::ParcelNotRecorded => (
+            "The parcel {value} did not reach the shop.",
+            "Enter it in the shop by hand.",
+        ),
         C::StockUnknown => (
             "The stock of some products is not synced ({value} in all).",
             "Correct their SKUs, or switch off their stock management in the shop.",
@@ -537,13 +645,18 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Check that the shop manages their stock, that no plugin sets it, and that no cache serves the API. Each \
              round tries again.",
         ),
-        C::CancelRejected => {
-            ("The order was called off, but it could not be cancelled.", "Reverse any invoice, and cancel the sale.")
-        }
-        C::RefundedButShipped => ("The order is refunded in the shop, and goods have been shipped.", STOP_THE_GOODS),
-        C::RefundedExceptGiftCard => {
-            ("The shop has refunded all but what a gift card paid.", "To stop the delivery, cancel the order here.")
-        }
+        C::CancelRejected => (
+            "The order was called off, but it could not be cancelled.",
+            "Reverse any invoice, and cancel the sale.",
+        ),
+        C::RefundedButShipped => (
+            "The order is refunded in the shop, and goods have been shipped.",
+            STOP_THE_GOODS,
+        ),
+        C::RefundedExceptGiftCard => (
+            "The shop has refunded all but what a gift card paid.",
+            "To stop the delivery, cancel the order here.",
+        ),
         C::PaymentAwaitingOrder => (
             "The order is paid in the shop{amount}, but the ERP rejected the order.",
             "Resolve the order; the payment follows.",
@@ -556,14 +669,18 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The order is paid in the shop{amount}, with more than its total here or in another currency.",
             BOOK_PAYMENT,
         ),
-        C::PaymentNotSent => ("The order is paid in the shop{amount}, but the payment was not sent.", BOOK_PAYMENT),
+        C::PaymentNotSent => (
+            "The order is paid in the shop{amount}, but the payment was not sent.",
+            BOOK_PAYMENT,
+        ),
         C::RefundAwaitingDetails => (
             "The shop has a refund{amount}, but its lines cannot be fetched.",
             "This is retried automatically. Choose Done only if you write the credit note yourself.",
         ),
-        C::RefundNotSent => {
-            ("The shop has a refund{amount} that was not sent.", "Make sure that the ERP has a credit note for it.")
-        }
+        C::RefundNotSent => (
+            "The shop has a refund{amount} that was not sent.",
+            "Make sure that the ERP has a credit note for it.",
+        ),
         C::RefundsUnreadable => (
             "The shop has {value} refunds of this order: too many, or one is unreadable.",
             "Make sure that the ERP has a credit note for each.",
@@ -589,24 +706,39 @@ mod tests {
 
     #[test]
     fn the_subject_of_a_refund_is_the_one_that_version_0_1_stored() {
-        assert_eq!(refund_subject("woocommerce/sk", "30", "31"), "dlv_ff1c5fb4d3f9cf847623e7a4b6c27d5d");
+        assert_eq!(
+            refund_subject("woocommerce/sk", "30", "31"),
+            "dlv_ff1c5fb4d3f9cf847623e7a4b6c27d5d"
+        );
     }
 
     #[test]
     fn commands_and_errors_are_not_in_the_main_text() {
         for &code in IssueCode::ALL {
             let text = Issue::new(code).main_text();
-            assert!(!["--", "'shop ", "'erp ", "'stock "].iter().any(|command| text.contains(command)), "{text}");
+            assert!(
+                !["--", "'shop ", "'erp ", "'stock "]
+                    .iter()
+                    .any(|command| text.contains(command)),
+                "{text}"
+            );
         }
-        let issue = Issue::new(IssueCode::ChangeRejected).value("a new line").detail("psycopg2 error");
-        assert_eq!(issue.main_text(), "The ERP did not apply a change: a new line. Make it in the ERP by hand.");
+        let issue = Issue::new(IssueCode::ChangeRejected)
+            .value("a new line")
+            .detail("psycopg2 error");
+        assert_eq!(
+            issue.main_text(),
+            "The ERP did not apply a change: a new line. Make it in the ERP by hand."
+        );
         assert_eq!(issue.technical_text().unwrap(), "Psycopg2 error.");
     }
 
     #[test]
     fn a_text_is_rendered_from_code_and_parameters() {
         let euro = crate::money::Currency::from_code("EUR").unwrap();
-        let issue = Issue::new(IssueCode::RefundNotSent).amount(5.into(), euro).detail("it is too high");
+        let issue = Issue::new(IssueCode::RefundNotSent)
+            .amount(5.into(), euro)
+            .detail("it is too high");
         assert_eq!(
             issue.text(),
             "The shop has a refund (5.00 EUR) that was not sent. It is too high. Make sure that the ERP has a credit note for it."

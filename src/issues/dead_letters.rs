@@ -79,7 +79,9 @@ impl DeadLetter {
     pub fn code(&self) -> DeadLetterCode {
         match self.last_outcome {
             _ if self.reason == Reason::Rejected => DeadLetterCode::OrderRejected,
-            _ if self.unknown_since.is_some() && self.destination_changed => DeadLetterCode::DestinationChanged,
+            _ if self.unknown_since.is_some() && self.destination_changed => {
+                DeadLetterCode::DestinationChanged
+            }
             Some(Outcome::Conflict) => DeadLetterCode::Conflict,
             _ if self.unknown_since.is_some() => DeadLetterCode::OutcomeUnknown,
             Some(Outcome::Rejected) => DeadLetterCode::MessageRejected,
@@ -153,12 +155,32 @@ pub fn list(
     after: Option<&DeadLetterCursor>,
     limit: i64,
 ) -> Result<Vec<DeadLetter>, DbError> {
-    read(db, tenant_id, Filter { after, order_id: None, limit })
+    read(
+        db,
+        tenant_id,
+        Filter {
+            after,
+            order_id: None,
+            limit,
+        },
+    )
 }
 
 /// The entries of one order, newest first, including the messages that only wait for it.
-pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<DeadLetter>, DbError> {
-    read(db, tenant_id, Filter { after: None, order_id: Some(order_id), limit: i64::MAX })
+pub fn of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<DeadLetter>, DbError> {
+    read(
+        db,
+        tenant_id,
+        Filter {
+            after: None,
+            order_id: Some(order_id),
+            limit: i64::MAX,
+        },
+    )
 }
 
 /// Selects the entries to read.
@@ -169,12 +191,21 @@ struct Filter<'a> {
     limit: i64,
 }
 
-fn read(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Result<Vec<DeadLetter>, DbError> {
+fn read(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    selection: Filter<'_>,
+) -> Result<Vec<DeadLetter>, DbError> {
     let mut found = unresolved(db, tenant_id, selection)?;
     found.extend(rejected(db, tenant_id, selection)?);
-    found.sort_unstable_by(|one, other| (other.since, &other.operation_id).cmp(&(one.since, &one.operation_id)));
+    found.sort_unstable_by(|one, other| {
+        (other.since, &other.operation_id).cmp(&(one.since, &one.operation_id))
+    });
     found.truncate(usize::try_from(selection.limit).unwrap_or_default());
-    let operation_ids: Vec<&str> = found.iter().map(|found| found.operation_id.as_str()).collect();
+    let operation_ids: Vec<&str> = found
+        .iter()
+        .map(|found| found.operation_id.as_str())
+        .collect();
     let mut messages = messages(db, tenant_id, &operation_ids)?;
     let dead_letters = found.into_iter().filter_map(|found| {
         let message = messages.remove(&found.operation_id);
@@ -193,7 +224,11 @@ struct Found {
     order_id: OrderId,
 }
 
-fn unresolved(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
+fn unresolved(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    selection: Filter<'_>,
+) -> Result<Vec<Found>, DbError> {
     let rows: Vec<(db::Timestamp, String, Option<OrderId>)> = on_db!(db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
@@ -213,12 +248,21 @@ fn unresolved(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Resul
     })?;
     let found = rows.into_iter().map(|(since, operation_id, order_id)| {
         // An operation that outlives its command always has an order.
-        Found { since, reason: Reason::Unresolved, operation_id, order_id: order_id.unwrap_or_default() }
+        Found {
+            since,
+            reason: Reason::Unresolved,
+            operation_id,
+            order_id: order_id.unwrap_or_default(),
+        }
     });
     Ok(found.collect())
 }
 
-fn rejected(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
+fn rejected(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    selection: Filter<'_>,
+) -> Result<Vec<Found>, DbError> {
     let rows: Vec<(db::Timestamp, String, OrderId)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
@@ -234,21 +278,34 @@ fn rejected(db: &mut Db, tenant_id: &TenantId, selection: Filter<'_>) -> Result<
         }
         rows.order((orders::updated_at.desc(), orders::operation_id.desc())).limit(selection.limit).load(conn)
     })?;
-    let found = rows.into_iter().map(|(since, operation_id, order_id)| Found {
-        since,
-        reason: Reason::Rejected,
-        operation_id,
-        order_id,
-    });
+    let found = rows
+        .into_iter()
+        .map(|(since, operation_id, order_id)| Found {
+            since,
+            reason: Reason::Rejected,
+            operation_id,
+            order_id,
+        });
     Ok(found.collect())
 }
 
 /// A message's kind, `unknown_since` and `destination_changed`, and its last attempt's outcome,
 /// detail and missing mapping.
-type Message = (Kind, Option<db::Timestamp>, i32, Option<Outcome>, Option<String>, Option<String>);
+type Message = (
+    Kind,
+    Option<db::Timestamp>,
+    i32,
+    Option<Outcome>,
+    Option<String>,
+    Option<String>,
+);
 
 /// The messages of these operations.
-fn messages(db: &mut Db, tenant_id: &TenantId, operation_ids: &[&str]) -> Result<HashMap<String, Message>, DbError> {
+fn messages(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_ids: &[&str],
+) -> Result<HashMap<String, Message>, DbError> {
     let last_attempt = attempts::tenant_id
         .eq(outbox::tenant_id)
         .and(attempts::message_id.eq(outbox::message_id))
@@ -275,12 +332,26 @@ fn messages(db: &mut Db, tenant_id: &TenantId, operation_ids: &[&str]) -> Result
 
 impl Found {
     fn with_message(self, message: Option<Message>) -> DeadLetter {
-        let Found { since, reason, operation_id, order_id } = self;
+        let Found {
+            since,
+            reason,
+            operation_id,
+            order_id,
+        } = self;
         // A rejected order outlives its idempotency key, but its message is deleted with the key.
-        let (kind, unknown_since, destination_changed, last_outcome, detail, unmapped) = message.unwrap_or_else(|| {
-            let detail = "the ERP rejected it; its error message expired with the idempotency key";
-            (Kind::Erp(MessageType::OrderCreated), None, 0, Some(Outcome::Rejected), Some(detail.to_owned()), None)
-        });
+        let (kind, unknown_since, destination_changed, last_outcome, detail, unmapped) = message
+            .unwrap_or_else(|| {
+                let detail =
+                    "the ERP rejected it; its error message expired with the idempotency key";
+                (
+                    Kind::Erp(MessageType::OrderCreated),
+                    None,
+                    0,
+                    Some(Outcome::Rejected),
+                    Some(detail.to_owned()),
+                    None,
+                )
+            });
         // Only a message that is held back by a failed export is listed without an attempt.
         let held_back = || "it was not sent, because the ERP does not have its order".to_owned();
         let detail = detail.unwrap_or_else(held_back);

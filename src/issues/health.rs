@@ -28,7 +28,8 @@ impl ConnectionId {
         match text.split_once(':') {
             Some(("import", channel)) => Some(ConnectionId::Import(channel.to_owned())),
             Some(("stock", channel)) => Some(ConnectionId::Stock(channel.to_owned())),
-            _ => Destination::from_text(text).map(|destination| ConnectionId::Outgoing(destination.connection())),
+            _ => Destination::from_text(text)
+                .map(|destination| ConnectionId::Outgoing(destination.connection())),
         }
     }
 
@@ -115,11 +116,15 @@ pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Health>, DbErr
     for shop in &shops {
         all.push(import(db, shop)?);
     }
-    for destination in connection::listed_destinations(&connections).filter(|destination| destination.is_shop()) {
+    for destination in
+        connection::listed_destinations(&connections).filter(|destination| destination.is_shop())
+    {
         all.push(outgoing(db, tenant_id, destination, &connections)?);
     }
     for sync in stock_syncs::of_tenant(db, tenant_id)? {
-        let is_shop_paused = shops.iter().any(|shop| shop.channel == sync.channel && shop.paused_at.is_some());
+        let is_shop_paused = shops
+            .iter()
+            .any(|shop| shop.channel == sync.channel && shop.paused_at.is_some());
         all.push(stock(sync, is_erp_paused || is_shop_paused));
     }
     all.push(outgoing(db, tenant_id, Destination::Mail, &connections)?);
@@ -133,28 +138,64 @@ fn outgoing(
     all: &[Connection],
 ) -> Result<Health, DbError> {
     let backlog = outbox::count_pending(db, tenant_id, destination)?;
-    let unused = Health::new(ConnectionId::Outgoing(destination), State::NotUsed, Some(backlog));
-    let connection = match all.iter().find(|connection| connection.destination == destination) {
+    let unused = Health::new(
+        ConnectionId::Outgoing(destination),
+        State::NotUsed,
+        Some(backlog),
+    );
+    let connection = match all
+        .iter()
+        .find(|connection| connection.destination == destination)
+    {
         Some(connection) if connection.kind != NO_ERP => connection,
         None if backlog > 0 => {
             let since = outbox::oldest_pending(db, tenant_id, destination)?;
-            return Ok(Health { state: State::Missing, since, ..unused });
+            return Ok(Health {
+                state: State::Missing,
+                since,
+                ..unused
+            });
         }
         _ => return Ok(unused),
     };
-    let last_error = connection.last_error.clone().map(|error| (error, connection.last_error_at));
+    let last_error = connection
+        .last_error
+        .clone()
+        .map(|error| (error, connection.last_error_at));
     let (state, since, error) = match connection {
-        Connection { paused_at: Some(since), .. } => (State::Paused, Some(*since), last_error),
-        Connection { paused_until: Some(_), circuit_open_since, pause_reason, last_error_at, .. } => {
-            (State::Unavailable, *circuit_open_since, pause_reason.clone().map(|reason| (reason, *last_error_at)))
-        }
-        Connection { poll_error: Some(error), polled_until, .. } => {
-            (State::Failing, *polled_until, Some((error.clone(), None)))
-        }
+        Connection {
+            paused_at: Some(since),
+            ..
+        } => (State::Paused, Some(*since), last_error),
+        Connection {
+            paused_until: Some(_),
+            circuit_open_since,
+            pause_reason,
+            last_error_at,
+            ..
+        } => (
+            State::Unavailable,
+            *circuit_open_since,
+            pause_reason.clone().map(|reason| (reason, *last_error_at)),
+        ),
+        Connection {
+            poll_error: Some(error),
+            polled_until,
+            ..
+        } => (State::Failing, *polled_until, Some((error.clone(), None))),
         _ => (State::Healthy, Some(connection.updated_at), last_error),
     };
-    let next_attempt_at = connection.paused_until.filter(|_| state == State::Unavailable);
-    Ok(Health { kind: connection.kind.clone(), state, since, error, next_attempt_at, ..unused })
+    let next_attempt_at = connection
+        .paused_until
+        .filter(|_| state == State::Unavailable);
+    Ok(Health {
+        kind: connection.kind.clone(),
+        state,
+        since,
+        error,
+        next_attempt_at,
+        ..unused
+    })
 }
 
 fn import(db: &mut Db, shop: &Shop) -> Result<Health, DbError> {
@@ -168,7 +209,11 @@ fn import(db: &mut Db, shop: &Shop) -> Result<Health, DbError> {
         kind: shop.kind.clone(),
         since,
         error: (!errors.is_empty()).then(|| (errors.join(" "), None)),
-        ..Health::new(ConnectionId::Import(shop.channel.clone()), state, Some(events::count_pending(db, shop)?))
+        ..Health::new(
+            ConnectionId::Import(shop.channel.clone()),
+            state,
+            Some(events::count_pending(db, shop)?),
+        )
     })
 }
 
@@ -179,8 +224,16 @@ fn stock(sync: StockSync, is_blocked: bool) -> Health {
         None if sync.error.is_some() => (State::Failing, sync.synced_at.max(Some(sync.enabled_at))),
         None => (State::Healthy, None),
     };
-    let error = sync.error.filter(|_| state != State::Waiting).map(|error| (error, None));
-    Health { since, error, synced_at: sync.synced_at, ..Health::new(ConnectionId::Stock(sync.channel), state, None) }
+    let error = sync
+        .error
+        .filter(|_| state != State::Waiting)
+        .map(|error| (error, None));
+    Health {
+        since,
+        error,
+        synced_at: sync.synced_at,
+        ..Health::new(ConnectionId::Stock(sync.channel), state, None)
+    }
 }
 
 impl Health {
@@ -188,6 +241,15 @@ impl Health {
     #[must_use]
     pub fn new(id: ConnectionId, state: State, backlog: Option<i64>) -> Health {
         let kind = String::new();
-        Health { id, kind, state, since: None, backlog, error: None, next_attempt_at: None, synced_at: None }
+        Health {
+            id,
+            kind,
+            state,
+            since: None,
+            backlog,
+            error: None,
+            next_attempt_at: None,
+            synced_at: None,
+        }
     }
 }

@@ -20,8 +20,8 @@ use dead_letters::{DeadLetter, DeadLetterCursor};
 pub use list::IssueList;
 pub(crate) use stored::recheck_shop;
 pub use stored::{
-    Resolution, ShopIssues, State, changed_orders, exists_for, of_order, on_cancel_rejected, open_of_order, order_of,
-    orders_with, raise, recheck, recheck_if, replace, resolve,
+    Resolution, ShopIssues, State, changed_orders, exists_for, of_order, on_cancel_rejected,
+    open_of_order, order_of, orders_with, raise, recheck, recheck_if, replace, resolve,
 };
 
 /// An item of the list.
@@ -51,10 +51,19 @@ pub fn list(
     after: Option<(Timestamp, &str)>,
     limit: i64,
 ) -> Result<Vec<OpenIssue>, DbError> {
-    let cursor = after.map(|(since, id)| DeadLetterCursor { since, operation_id: id.to_owned() });
-    let mut issues: Vec<OpenIssue> =
-        dead_letters::list(db, tenant_id, cursor.as_ref(), limit)?.into_iter().map(OpenIssue::DeadLetter).collect();
-    issues.extend(stored::list(db, tenant_id, after, limit)?.into_iter().map(OpenIssue::Shop));
+    let cursor = after.map(|(since, id)| DeadLetterCursor {
+        since,
+        operation_id: id.to_owned(),
+    });
+    let mut issues: Vec<OpenIssue> = dead_letters::list(db, tenant_id, cursor.as_ref(), limit)?
+        .into_iter()
+        .map(OpenIssue::DeadLetter)
+        .collect();
+    issues.extend(
+        stored::list(db, tenant_id, after, limit)?
+            .into_iter()
+            .map(OpenIssue::Shop),
+    );
     issues.sort_unstable_by(|one, other| other.position().cmp(&one.position()));
     issues.truncate(usize::try_from(limit).unwrap_or_default());
     Ok(issues)
@@ -85,11 +94,19 @@ pub struct Tally {
 
 /// Counts a tenant's issues, up to `most`.
 pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbError> {
-    let since = [dead_letters::oldest(db, tenant_id, most)?, stored::oldest(db, tenant_id, most)?].concat();
-    Ok(Tally { count: i64::try_from(since.len()).unwrap_or(most).min(most), oldest: since.into_iter().min() })
+    let since = [
+        dead_letters::oldest(db, tenant_id, most)?,
+        stored::oldest(db, tenant_id, most)?,
+    ]
+    .concat();
+    Ok(Tally {
+        count: i64::try_from(since.len()).unwrap_or(most).min(most),
+        oldest: since.into_iter().min(),
+    })
 }
 
 /// How many issues are only about refunds. The customer has the money, so they are less urgent.
 pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
-    Ok(dead_letters::count_refunds(db, tenant_id)? + stored::count_only(db, tenant_id, IssueCode::REFUNDS)?)
+    Ok(dead_letters::count_refunds(db, tenant_id)?
+        + stored::count_only(db, tenant_id, IssueCode::REFUNDS)?)
 }

@@ -25,31 +25,52 @@ pub fn update(
 ) -> Result<(), DbError> {
     let key = OrderKey::of_issues(tenant_id, order);
     let stored = rows_of_order(db, &key)?;
-    let before = stored.iter().map(|row| Ok((row.issue()?, row.state))).collect::<Result<Vec<_>, DbError>>()?;
+    let before = stored
+        .iter()
+        .map(|row| Ok((row.issue()?, row.state)))
+        .collect::<Result<Vec<_>, DbError>>()?;
     let mut after = IssueList(before.clone());
     change(&mut after);
     for (issue, _) in after.0.iter().filter(|entry| !before.contains(entry)) {
         let issue = issue.clone().erp_reference(order.erp_reference.as_deref());
         if let Some(row) = stored.iter().find(|row| row.is(&issue)) {
-            let open = issues::table.find((tenant_id, &row.issue_id)).filter(is_open());
+            let open = issues::table
+                .find((tenant_id, &row.issue_id))
+                .filter(is_open());
             let params = issues::params.eq(to_json(&issue.params));
             on_db!(&mut *db, conn => diesel::update(open).set(params).execute(conn))?;
         } else {
             let now = db.now()?;
             let event = Event::new(tenant_id, &key.channel, Source::Recheck, now);
-            let event = Event { external_order_id: Some(key.external_order_id.clone()), ..event };
+            let event = Event {
+                external_order_id: Some(key.external_order_id.clone()),
+                ..event
+            };
             // This transaction may have changed the total.
             let current = order::find(db, tenant_id, &order.order_id)?;
             let summary = Some(to_json(&summary(current.as_ref().unwrap_or(order))?));
-            insert(db, &Row { summary, ..Row::new(&event, &issue, now) })?;
+            insert(
+                db,
+                &Row {
+                    summary,
+                    ..Row::new(&event, &issue, now)
+                },
+            )?;
         }
     }
-    let ended: Vec<&Row> = stored.iter().filter(|row| !after.0.iter().any(|(issue, _)| row.is(issue))).collect();
+    let ended: Vec<&Row> = stored
+        .iter()
+        .filter(|row| !after.0.iter().any(|(issue, _)| row.is(issue)))
+        .collect();
     for row in &ended {
         delete(db, row)?;
     }
     // The inbox keeps a snapshot for as long as its order has an open issue.
-    if ended.is_empty() { Ok(()) } else { evaluate_again(db, &key, Source::Recheck) }
+    if ended.is_empty() {
+        Ok(())
+    } else {
+        evaluate_again(db, &key, Source::Recheck)
+    }
 }
 
 fn summary(order: &OrderRow) -> Result<Summary, DbError> {

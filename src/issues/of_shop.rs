@@ -12,7 +12,12 @@ use crate::store::shop::events::{Event, Source};
 
 /// Makes `raised` the shop's only issue with this code. One with the same subject stays as it is,
 /// also if an operator has closed it.
-pub fn set(db: &mut Db, shop: &Shop, code: IssueCode, raised: Option<&Issue>) -> Result<(), DbError> {
+pub fn set(
+    db: &mut Db,
+    shop: &Shop,
+    code: IssueCode,
+    raised: Option<&Issue>,
+) -> Result<(), DbError> {
     let stored: Vec<Row> = on_db!(&mut *db, conn => issues::table
         .filter(issues::tenant_id.eq(&shop.tenant_id))
         .filter(issues::channel.eq(&shop.channel))
@@ -20,11 +25,19 @@ pub fn set(db: &mut Db, shop: &Shop, code: IssueCode, raised: Option<&Issue>) ->
         .filter(issues::code.eq(code))
         .select(Row::as_select())
         .load(conn))?;
-    let (same, ended): (Vec<Row>, Vec<Row>) =
-        stored.into_iter().partition(|row| raised.is_some_and(|issue| row.is(issue)));
+    let (same, ended): (Vec<Row>, Vec<Row>) = stored
+        .into_iter()
+        .partition(|row| raised.is_some_and(|issue| row.is(issue)));
     if let Some(issue) = raised.filter(|_| same.is_empty()) {
         let now = db.now()?;
-        insert(db, &Row::new(&Event::new(&shop.tenant_id, &shop.channel, Source::Recheck, now), issue, now))?;
+        insert(
+            db,
+            &Row::new(
+                &Event::new(&shop.tenant_id, &shop.channel, Source::Recheck, now),
+                issue,
+                now,
+            ),
+        )?;
     }
     ended.iter().try_for_each(|row| delete(db, row))
 }

@@ -67,9 +67,17 @@ impl Row {
     }
 
     pub(super) fn issue(&self) -> Result<Issue, DbError> {
-        let params = serde_json::from_str(&self.params)
-            .map_err(|_| DbError::Bug(format!("the parameters of issue {} are not valid", self.issue_id)))?;
-        Ok(Issue { code: self.code, subject: self.subject.clone(), params })
+        let params = serde_json::from_str(&self.params).map_err(|_| {
+            DbError::Bug(format!(
+                "the parameters of issue {} are not valid",
+                self.issue_id
+            ))
+        })?;
+        Ok(Issue {
+            code: self.code,
+            subject: self.subject.clone(),
+            params,
+        })
     }
 
     pub(super) fn is(&self, issue: &Issue) -> bool {
@@ -77,7 +85,11 @@ impl Row {
     }
 
     fn order_key(&self) -> Option<OrderKey> {
-        Some(OrderKey::new(&self.tenant_id, &self.channel, self.external_order_id.as_deref()?))
+        Some(OrderKey::new(
+            &self.tenant_id,
+            &self.channel,
+            self.external_order_id.as_deref()?,
+        ))
     }
 }
 
@@ -123,22 +135,38 @@ pub(super) fn insert(db: &mut Db, row: &Row) -> Result<(), DbError> {
 
 /// Deletes a row, unless an operator has closed it since it was read.
 pub(super) fn delete(db: &mut Db, row: &Row) -> Result<(), DbError> {
-    let unchanged = issues::table.find((&row.tenant_id, &row.issue_id)).filter(issues::state.eq(row.state));
+    let unchanged = issues::table
+        .find((&row.tenant_id, &row.issue_id))
+        .filter(issues::state.eq(row.state));
     on_db!(db, conn => diesel::delete(unchanged).execute(conn))?;
     Ok(())
 }
 
 /// The issues of an order, including closed ones.
 pub fn of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<(Issue, State)>, DbError> {
-    rows_of_order(db, key)?.iter().map(|row| Ok((row.issue()?, row.state))).collect()
+    rows_of_order(db, key)?
+        .iter()
+        .map(|row| Ok((row.issue()?, row.state)))
+        .collect()
 }
 
 /// The latest decision by which an operator has accepted a difference of an order.
-pub fn acceptance(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<Option<Decision>, DbError> {
+pub fn acceptance(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<Option<Decision>, DbError> {
     let rows = rows_of_order(db, &OrderKey::of_issues(tenant_id, order))?;
-    let closed = rows.into_iter().filter(|row| row.state == State::Closed && row.code.is_difference());
-    let targets: Vec<String> = closed.map(|row| row.issue_id).chain([order.order_id.to_string()]).collect();
-    let mut decisions = audit_log::about(db, tenant_id, &targets)?.into_iter().map(|(_, decision)| decision);
+    let closed = rows
+        .into_iter()
+        .filter(|row| row.state == State::Closed && row.code.is_difference());
+    let targets: Vec<String> = closed
+        .map(|row| row.issue_id)
+        .chain([order.order_id.to_string()])
+        .collect();
+    let mut decisions = audit_log::about(db, tenant_id, &targets)?
+        .into_iter()
+        .map(|(_, decision)| decision);
     Ok(decisions.rfind(|decision| ["accept", "done"].contains(&decision.decision.as_str())))
 }
 
@@ -155,14 +183,18 @@ pub fn replace(
     is_imported: bool,
     checked_at: Timestamp,
 ) -> Result<(), DbError> {
-    let Some(key) = event.order_key() else { return Ok(()) };
+    let Some(key) = event.order_key() else {
+        return Ok(());
+    };
     let mut stored = rows_of_order(db, &key)?;
     let is_affected = |code: IssueCode| code.is_of_inbox() || !is_imported;
     stored.retain(|row| is_affected(row.code));
     for row in &stored {
         match (raised.iter().find(|issue| row.is(issue)), row.state) {
             (Some(issue), State::Open) => {
-                let open = issues::table.find((&row.tenant_id, &row.issue_id)).filter(is_open());
+                let open = issues::table
+                    .find((&row.tenant_id, &row.issue_id))
+                    .filter(is_open());
                 let values = (
                     issues::params.eq(to_json(&issue.params)),
                     issues::summary.eq(to_json(summary)),
@@ -175,14 +207,23 @@ pub fn replace(
             (None, _) => delete(db, row)?,
         }
     }
-    let new: Vec<&Issue> =
-        raised.iter().filter(|issue| is_affected(issue.code) && !stored.iter().any(|row| row.is(issue))).collect();
+    let new: Vec<&Issue> = raised
+        .iter()
+        .filter(|issue| is_affected(issue.code) && !stored.iter().any(|row| row.is(issue)))
+        .collect();
     if new.is_empty() {
         return Ok(());
     }
     let now = db.now()?;
     for issue in new {
-        insert(db, &Row { summary: Some(to_json(summary)), checked_at, ..Row::new(event, issue, now) })?;
+        insert(
+            db,
+            &Row {
+                summary: Some(to_json(summary)),
+                checked_at,
+                ..Row::new(event, issue, now)
+            },
+        )?;
     }
     Ok(())
 }
@@ -219,10 +260,16 @@ pub enum Resolution {
 }
 
 /// The id of the imported order that an issue is about.
-pub fn order_of(db: &mut Db, tenant_id: &TenantId, issue_id: &str) -> Result<Option<OrderId>, DbError> {
+pub fn order_of(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    issue_id: &str,
+) -> Result<Option<OrderId>, DbError> {
     let row = issues::table.find((tenant_id, issue_id));
     let rows: Vec<Row> = on_db!(&mut *db, conn => row.select(Row::as_select()).load(conn))?;
-    Ok(entries(db, tenant_id, &rows)?.pop().and_then(|entry| entry.order_id))
+    Ok(entries(db, tenant_id, &rows)?
+        .pop()
+        .and_then(|entry| entry.order_id))
 }
 
 /// Applies an operator's decision inside the caller's transaction. Returns `false` if the issue is
@@ -235,7 +282,9 @@ pub fn resolve(
     retention: Duration,
 ) -> Result<bool, DbError> {
     let open = issues::table.find((tenant_id, issue_id)).filter(is_open());
-    let Some(row) = on_db!(&mut *db, conn => open.select(Row::as_select()).first::<Row>(conn).optional())? else {
+    let Some(row) =
+        on_db!(&mut *db, conn => open.select(Row::as_select()).first::<Row>(conn).optional())?
+    else {
         return Ok(false);
     };
     let forget_at = db.now()? + retention;
@@ -270,10 +319,15 @@ fn close_order(
     shown_at: Timestamp,
     forget_at: Timestamp,
 ) -> Result<bool, DbError> {
-    let open = rows_of_order(db, key)?.into_iter().filter(|row| row.state == State::Open);
+    let open = rows_of_order(db, key)?
+        .into_iter()
+        .filter(|row| row.state == State::Open);
     let (shown, unseen): (Vec<Row>, Vec<Row>) = open.partition(|row| row.created_at <= shown_at);
-    let accepts = resolution == Resolution::Accept || shown.iter().all(|row| row.code.is_difference());
-    let (chosen, others): (Vec<Row>, Vec<Row>) = shown.into_iter().partition(|row| row.code.is_difference() == accepts);
+    let accepts =
+        resolution == Resolution::Accept || shown.iter().all(|row| row.code.is_difference());
+    let (chosen, others): (Vec<Row>, Vec<Row>) = shown
+        .into_iter()
+        .partition(|row| row.code.is_difference() == accepts);
     let mut closed_any = false;
     for row in &chosen {
         closed_any |= close(db, row, forget_at)?;
@@ -282,7 +336,10 @@ fn close_order(
         snapshots::keep_until(db, key, forget_at)?;
     }
     // The operator has taken over the refund, not the payment that waited for it.
-    if chosen.iter().any(|row| row.code == IssueCode::PaymentAwaitingRefund) {
+    if chosen
+        .iter()
+        .any(|row| row.code == IssueCode::PaymentAwaitingRefund)
+    {
         events::enqueue(db, key, Source::Recheck, String::new())?;
     }
     Ok(closed_any)
@@ -294,26 +351,52 @@ fn close(db: &mut Db, row: &Row, forget_at: Timestamp) -> Result<bool, DbError> 
         events::complete(db, &row.tenant_id, &row.subject, Some(forget_at))?;
     }
     // A closed issue may be kept for ever, so it must not name the customer.
-    let Params { amount, currency, paid_at, before_payment, .. } = row.issue()?.params;
+    let Params {
+        amount,
+        currency,
+        paid_at,
+        before_payment,
+        ..
+    } = row.issue()?.params;
     let values = (
         issues::state.eq(State::Closed),
-        issues::params.eq(to_json(&Params { amount, currency, paid_at, before_payment, ..Params::default() })),
+        issues::params.eq(to_json(&Params {
+            amount,
+            currency,
+            paid_at,
+            before_payment,
+            ..Params::default()
+        })),
         issues::summary.eq(None::<String>),
         issues::forget_at.eq((!row.code.is_permanent()).then_some(forget_at)),
     );
-    let open = issues::table.find((&row.tenant_id, &row.issue_id)).filter(is_open());
+    let open = issues::table
+        .find((&row.tenant_id, &row.issue_id))
+        .filter(is_open());
     Ok(on_db!(db, conn => diesel::update(open).set(values).execute(conn))? == 1)
 }
 
 /// Whether an order has an issue with this code, open or closed.
-pub fn exists_for(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, code: IssueCode) -> Result<bool, DbError> {
-    let Some(key) = OrderKey::of(tenant_id, order) else { return Ok(false) };
+pub fn exists_for(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    code: IssueCode,
+) -> Result<bool, DbError> {
+    let Some(key) = OrderKey::of(tenant_id, order) else {
+        return Ok(false);
+    };
     let found = of_order!(issues, key).filter(issues::code.eq(code));
     Ok(on_db!(db, conn => diesel::select(exists(found)).get_result(conn))?)
 }
 
 /// Has an order evaluated again if it has an issue with this code, whose cause may be gone now.
-pub fn recheck_if(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, code: IssueCode) -> Result<(), DbError> {
+pub fn recheck_if(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    code: IssueCode,
+) -> Result<(), DbError> {
     match OrderKey::of(tenant_id, order) {
         Some(key) if exists_for(db, tenant_id, order, code)? => {
             events::enqueue(db, &key, Source::Recheck, String::new())
@@ -330,15 +413,26 @@ pub fn on_cancel_rejected(
     order: &OrderRow,
     operation_id: &str,
 ) -> Result<(), DbError> {
-    let Some(key) = OrderKey::of(tenant_id, order) else { return Ok(()) };
+    let Some(key) = OrderKey::of(tenant_id, order) else {
+        return Ok(());
+    };
     if shop::find(db, tenant_id, &key.channel)?.is_none() {
         return Ok(());
     }
     let event = Event::new(tenant_id, &key.channel, Source::Recheck, db.now()?);
-    let event = Event { external_order_id: Some(key.external_order_id.clone()), ..event };
-    let by_shop = operations::table.find((tenant_id, operation_id)).filter(operations::client_id.eq(&key.channel));
+    let event = Event {
+        external_order_id: Some(key.external_order_id.clone()),
+        ..event
+    };
+    let by_shop = operations::table
+        .find((tenant_id, operation_id))
+        .filter(operations::client_id.eq(&key.channel));
     if on_db!(&mut *db, conn => diesel::select(exists(by_shop)).get_result::<bool>(conn))? {
-        raise(db, &event, &Issue::new(IssueCode::CancelRejected).detail("The ERP does not cancel it."))?;
+        raise(
+            db,
+            &event,
+            &Issue::new(IssueCode::CancelRejected).detail("The ERP does not cancel it."),
+        )?;
     }
     events::insert(db, &event)
 }
@@ -346,7 +440,12 @@ pub fn on_cancel_rejected(
 /// Has every order of a shop with an open issue evaluated again.
 pub(crate) fn recheck_shop(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
     for order_id in orders_with(db, shop, IssueCode::ALL, i64::MAX)? {
-        events::enqueue(db, &shop.order_key(&order_id), Source::Recheck, String::new())?;
+        events::enqueue(
+            db,
+            &shop.order_key(&order_id),
+            Source::Recheck,
+            String::new(),
+        )?;
     }
     Ok(())
 }
@@ -368,7 +467,10 @@ pub fn changed_orders(db: &mut Db) -> Result<Vec<OrderKey>, DbError> {
         .distinct()
         .limit(1_000)
         .load(conn))?;
-    Ok(found.iter().map(|(tenant_id, channel, order_id)| OrderKey::new(tenant_id, channel, order_id)).collect())
+    Ok(found
+        .iter()
+        .map(|(tenant_id, channel, order_id)| OrderKey::new(tenant_id, channel, order_id))
+        .collect())
 }
 
 /// Queues a recheck of one of the [`changed_orders`], and takes it off that list.
@@ -383,7 +485,12 @@ pub fn recheck(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
 
 /// The shop's ids of up to `limit` orders with an open issue of one of these codes. The choice is
 /// random, so that orders whose issue never ends do not starve the others.
-pub fn orders_with(db: &mut Db, shop: &Shop, codes: &[IssueCode], limit: i64) -> Result<Vec<String>, DbError> {
+pub fn orders_with(
+    db: &mut Db,
+    shop: &Shop,
+    codes: &[IssueCode],
+    limit: i64,
+) -> Result<Vec<String>, DbError> {
     let found: Vec<Option<String>> = on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(&shop.tenant_id))
         .filter(is_open())
@@ -428,7 +535,12 @@ impl ShopIssues {
     /// The texts of all issues.
     #[must_use]
     pub fn text(&self) -> String {
-        self.issues.iter().map(Issue::text).filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" ")
+        self.issues
+            .iter()
+            .map(Issue::text)
+            .filter(|text| !text.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Whether [`Resolution::Import`] can resolve the entry.
@@ -464,15 +576,22 @@ pub fn list(
 
 /// The entry of one order, if it has open issues.
 pub fn open_of_order(db: &mut Db, key: &OrderKey) -> Result<Option<ShopIssues>, DbError> {
-    let open = rows_of_order(db, key)?.into_iter().filter(|row| row.state == State::Open);
-    let Some(newest) = open.max_by_key(|row| (row.created_at, row.issue_id.clone())) else { return Ok(None) };
+    let open = rows_of_order(db, key)?
+        .into_iter()
+        .filter(|row| row.state == State::Open);
+    let Some(newest) = open.max_by_key(|row| (row.created_at, row.issue_id.clone())) else {
+        return Ok(None);
+    };
     Ok(entries(db, &key.tenant_id, &[newest])?.pop())
 }
 
 /// The entries that these issues represent.
 fn entries(db: &mut Db, tenant_id: &TenantId, newest: &[Row]) -> Result<Vec<ShopIssues>, DbError> {
     let channels: BTreeSet<&str> = newest.iter().map(|row| row.channel.as_str()).collect();
-    let ids: Vec<&str> = newest.iter().filter_map(|row| row.external_order_id.as_deref()).collect();
+    let ids: Vec<&str> = newest
+        .iter()
+        .filter_map(|row| row.external_order_id.as_deref())
+        .collect();
     let mut open: Vec<Row> = on_db!(&mut *db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
@@ -497,21 +616,29 @@ fn entries(db: &mut Db, tenant_id: &TenantId, newest: &[Row]) -> Result<Vec<Shop
     let order_ids: HashMap<_, _> = order_ids.into_iter().collect();
 
     let entry = |row: &Row| {
-        let same_order =
-            |other: &&Row| other.channel == row.channel && other.external_order_id == row.external_order_id;
+        let same_order = |other: &&Row| {
+            other.channel == row.channel && other.external_order_id == row.external_order_id
+        };
         let mut rows: Vec<&Row> = open.iter().filter(same_order).collect();
         if rows.is_empty() {
             rows.push(row);
         }
-        let summary = rows.iter().find_map(|row| serde_json::from_str(row.summary.as_ref()?).ok());
+        let summary = rows
+            .iter()
+            .find_map(|row| serde_json::from_str(row.summary.as_ref()?).ok());
         Ok(ShopIssues {
             since: row.created_at,
             issue_id: row.issue_id.clone(),
             newest: row.code,
             channel: row.channel.clone(),
             external_order_id: row.external_order_id.clone(),
-            order_id: order_ids.get(&(row.channel.clone(), row.external_order_id.clone())).cloned(),
-            issues: rows.iter().map(|row| row.issue()).collect::<Result<_, DbError>>()?,
+            order_id: order_ids
+                .get(&(row.channel.clone(), row.external_order_id.clone()))
+                .cloned(),
+            issues: rows
+                .iter()
+                .map(|row| row.issue())
+                .collect::<Result<_, DbError>>()?,
             summary: summary.unwrap_or_default(),
         })
     };

@@ -1,7 +1,9 @@
 //! What follows from an event of an order: the next ledger, a message to the ERP, and issues. No
 //! I/O and no clock, so the simulation runs the same code as the service.
 
-use model::ledger::{CancelledBy, Event, Fulfilment, Ledger, OrderState, RefundEntry, Rejection, StateEvent, Stop};
+use model::ledger::{
+    CancelledBy, Event, Fulfilment, Ledger, OrderState, RefundEntry, Rejection, StateEvent, Stop,
+};
 use model::order::diff::{self, Difference, Field};
 use rust_decimal::Decimal;
 
@@ -42,19 +44,27 @@ pub fn decide(before: &Ledger, event: &Event, erp: Capabilities) -> Result<Decis
         }
         Event::State(StateEvent::CancelRequested(_)) => Some(MessageType::OrderCancelled),
         Event::Amended(_) => erp.amends.then_some(MessageType::OrderAmended),
-        Event::Held(_) | Event::UnderpaymentAccepted | Event::State(StateEvent::CancelAbandoned) => {
-            (moves_stop && ledger.state != OrderState::Rejected).then_some(MessageType::OrderAmended)
-        }
+        Event::Held(_)
+        | Event::UnderpaymentAccepted
+        | Event::State(StateEvent::CancelAbandoned) => (moves_stop
+            && ledger.state != OrderState::Rejected)
+            .then_some(MessageType::OrderAmended),
         Event::Paid(..) => Some(MessageType::PaymentReceived),
         Event::Refunded(..) => Some(MessageType::RefundCreated),
-        Event::RefundDeleted(_) => erp.withdraws_refunds.then_some(MessageType::RefundWithdrawn),
+        Event::RefundDeleted(_) => erp
+            .withdraws_refunds
+            .then_some(MessageType::RefundWithdrawn),
         Event::State(_) | Event::Shipped(_) | Event::Fulfilled | Event::Returned(_) => None,
     };
     let ends_wait = before.awaits_payment && !ledger.awaits_payment && !ledger.state.is_cancelled();
     Ok(Decision {
         message,
         releases_hold: ends_wait || (moves_stop && ledger.stop().is_none()),
-        by_hand: if erp.amends { None } else { change_by_hand(before, &ledger, event) },
+        by_hand: if erp.amends {
+            None
+        } else {
+            change_by_hand(before, &ledger, event)
+        },
         ledger,
     })
 }
@@ -66,13 +76,28 @@ fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issu
         changes = diff::between(&before.order, &after.order);
         changes.retain(|change| !matches!(change.field, Field::Sku | Field::Hold));
     }
-    if before.awaits_payment && !after.awaits_payment && before.state.is_in_erp() && !matches!(event, Event::Paid(..)) {
-        let method = before.order.payment.as_ref().and_then(|payment| payment.method.clone());
+    if before.awaits_payment
+        && !after.awaits_payment
+        && before.state.is_in_erp()
+        && !matches!(event, Event::Paid(..))
+    {
+        let method = before
+            .order
+            .payment
+            .as_ref()
+            .and_then(|payment| payment.method.clone());
         let old = method.unwrap_or_default();
-        changes.push(Difference { field: Field::Hold, line: String::new(), old, new: String::new() });
+        changes.push(Difference {
+            field: Field::Hold,
+            line: String::new(),
+            old,
+            new: String::new(),
+        });
     }
     let credit_note = |old: &RefundEntry| {
-        let new = after.refund(old.id.as_ref()?).filter(|new| new.credited() != old.credited())?;
+        let new = after
+            .refund(old.id.as_ref()?)
+            .filter(|new| new.credited() != old.credited())?;
         let currency = Currency::from_code(&after.order.currency)?;
         Some(Difference {
             field: Field::CreditNote,
@@ -82,14 +107,20 @@ fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issu
         })
     };
     changes.extend(before.refunds.iter().filter_map(credit_note));
-    let issue = Issue::new(IssueCode::ChangeRejected).detail("This kind of ERP cannot change what it has.");
+    let issue =
+        Issue::new(IssueCode::ChangeRejected).detail("This kind of ERP cannot change what it has.");
     (!changes.is_empty()).then(|| issue.changes(&changes))
 }
 
 /// Raises [`Decision::by_hand`] under a new subject. If it takes back a change that nobody has made
 /// yet, both end.
 pub fn ask_operator(issues: &mut IssueList, issue: Issue) {
-    let undone: Vec<Difference> = issue.params.changes.iter().map(Difference::reversed).collect();
+    let undone: Vec<Difference> = issue
+        .params
+        .changes
+        .iter()
+        .map(Difference::reversed)
+        .collect();
     let is_undone = |open: &&Issue| open.params.changes == undone;
     let earlier = issues.open(issue.code).find(is_undone).cloned();
     match earlier {
@@ -101,7 +132,9 @@ pub fn ask_operator(issues: &mut IssueList, issue: Issue) {
 /// After the ERP has accepted an amendment, its lines and money are the order's, whatever it
 /// rejected of them before.
 pub fn on_amended(issues: &mut IssueList) {
-    issues.end(|issue| issue.code == IssueCode::ChangeRejected && issue.params.changes.iter().all(is_of_lines));
+    issues.end(|issue| {
+        issue.code == IssueCode::ChangeRejected && issue.params.changes.iter().all(is_of_lines)
+    });
 }
 
 pub(super) fn is_of_lines(change: &Difference) -> bool {
@@ -112,15 +145,28 @@ pub(super) fn is_of_lines(change: &Difference) -> bool {
 /// The shop's next refund would then be a credit, and only the operator knows.
 pub fn check_repayment(issues: &mut IssueList, event: &Event, ledger: &Ledger) {
     const CODE: IssueCode = IssueCode::PaidNotRefunded;
-    let Event::Refunded(id, refund) = event else { return };
+    let Event::Refunded(id, refund) = event else {
+        return;
+    };
     if refund.external_refund_id.is_none() {
         return issues.end(|issue| issue.code == CODE && issue.subject == UNCONFIRMED);
     }
-    let repaid = ledger.refund(id).map_or(Decimal::ZERO, |entry| entry.split.repaid);
-    if !repaid.is_zero() && issues.0.iter().any(|(issue, state)| issue.code == CODE && *state == State::Closed) {
+    let repaid = ledger
+        .refund(id)
+        .map_or(Decimal::ZERO, |entry| entry.split.repaid);
+    if !repaid.is_zero()
+        && issues
+            .0
+            .iter()
+            .any(|(issue, state)| issue.code == CODE && *state == State::Closed)
+    {
         let detail = "This was closed, and a new refund in the shop now counts as returning it. If so, choose Done. \
             If it had been returned in another way, record that on the order's page, and check the delivery.";
-        issues.raise(about_money(CODE, repaid, ledger).subject(UNCONFIRMED).detail(detail));
+        issues.raise(
+            about_money(CODE, repaid, ledger)
+                .subject(UNCONFIRMED)
+                .detail(detail),
+        );
     }
 }
 
@@ -144,24 +190,36 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
     });
     match cancel_declined(ledger) {
         Some(issue) => issues.raise(issue),
-        None => issues.0.retain(|(issue, _)| issue.code != IssueCode::CancelRejected || issue.subject != BY_OPERATOR),
+        None => issues.0.retain(|(issue, _)| {
+            issue.code != IssueCode::CancelRejected || issue.subject != BY_OPERATOR
+        }),
     }
     if let Some(returns) = &ledger.returns {
-        let issue = Issue::new(IssueCode::GoodsReturned).subject(&returns.latest).value(&returns.latest);
-        issues.set(IssueCode::GoodsReturned, ledger.has_unsettled_return().then_some(issue));
+        let issue = Issue::new(IssueCode::GoodsReturned)
+            .subject(&returns.latest)
+            .value(&returns.latest);
+        issues.set(
+            IssueCode::GoodsReturned,
+            ledger.has_unsettled_return().then_some(issue),
+        );
     }
     issues.set(IssueCode::PaidNotRefunded, refund_due(issues, ledger));
-    let payment_due = ledger.payment_due().filter(|_| ledger.stop() != Some(Stop::Cancelled));
+    let payment_due = ledger
+        .payment_due()
+        .filter(|_| ledger.stop() != Some(Stop::Cancelled));
     let payment_due = payment_due.map(|amount| about_money(IssueCode::PaymentDue, amount, ledger));
-    issues.set(IssueCode::PaymentDue, payment_due.map(|issue| issue.detail(where_goods_are(ledger, erp))));
+    issues.set(
+        IssueCode::PaymentDue,
+        payment_due.map(|issue| issue.detail(where_goods_are(ledger, erp))),
+    );
     issues.set(IssueCode::GoodsStopped, goods_stopped(issues, ledger, erp));
 }
 
 /// The issue of an operator's cancellation that came too late. The inbox reports the shop's own.
 #[must_use]
 pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
-    let is_open =
-        ledger.state == OrderState::CancelDeclined(CancelledBy::Operator) && !ledger.balance().is_refunded_in_full();
+    let is_open = ledger.state == OrderState::CancelDeclined(CancelledBy::Operator)
+        && !ledger.balance().is_refunded_in_full();
     let detail = "The ERP does not cancel it, and the shop has not been told. Done gives the cancellation up, and lets the rest ship.";
     is_open.then(|| cancel_rejected(detail, ledger).subject(BY_OPERATOR))
 }
@@ -170,22 +228,33 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
 #[must_use]
 pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
     let is_all_back = ledger.returns.is_some()
-        && ledger.goods().all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
+        && ledger
+            .goods()
+            .all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
     let goods = if is_all_back {
         "The goods have come back."
     } else {
         "Stop the goods in the ERP, or ask the customer to return them."
     };
-    Issue::new(IssueCode::CancelRejected).detail(&format!("{}. {goods}", reason.trim_end_matches('.')))
+    Issue::new(IssueCode::CancelRejected)
+        .detail(&format!("{}. {goods}", reason.trim_end_matches('.')))
 }
 
 fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
-    const ADVICE: &str = "Refund that in the shop. If you return it in another way, record it on the order's page.";
-    if let Some(open) = issues.open(IssueCode::PaidNotRefunded).find(|open| open.subject == UNCONFIRMED) {
+    const ADVICE: &str =
+        "Refund that in the shop. If you return it in another way, record it on the order's page.";
+    if let Some(open) = issues
+        .open(IssueCode::PaidNotRefunded)
+        .find(|open| open.subject == UNCONFIRMED)
+    {
         return Some(open.clone());
     }
-    let unrecorded = IssueCode::UNRECORDED_REFUNDS.iter().flat_map(|code| issues.open(*code));
-    let returned: Decimal = unrecorded.filter_map(|issue| exact(issue.params.amount.as_ref()?)).sum();
+    let unrecorded = IssueCode::UNRECORDED_REFUNDS
+        .iter()
+        .flat_map(|code| issues.open(*code));
+    let returned: Decimal = unrecorded
+        .filter_map(|issue| exact(issue.params.amount.as_ref()?))
+        .sum();
     let due = ledger.refund_due().filter(|due| *due > returned)? - returned;
     let issue = about_money(IssueCode::PaidNotRefunded, due, ledger);
     // Version 0.2 had other subjects, so an operator's decision is recognised by its amount.
@@ -199,11 +268,15 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
         return Some(closed.clone());
     }
     if !ledger.state.is_cancelled() {
-        return Some(issue.detail(&format!("The order was reduced after its payment. {ADVICE}")));
+        return Some(issue.detail(&format!(
+            "The order was reduced after its payment. {ADVICE}"
+        )));
     }
     // While the ERP delivers a cancelled order, a refund is the wrong advice.
     (!issues.has_open(&[IssueCode::ReopenedInErp, IssueCode::CancelledAfterShipping])).then(|| {
-        issue.detail(&format!("The order is cancelled. If that is a mistake, reopen it in the shop. {ADVICE}"))
+        issue.detail(&format!(
+            "The order is cancelled. If that is a mistake, reopen it in the shop. {ADVICE}"
+        ))
     })
 }
 
@@ -226,16 +299,25 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
     let sees_goods = erp.amends || erp.ships_refunded_goods;
     let why = match stop {
         Stop::OnHold if has_goods => "it is paid, but on hold or marked as refunded in the shop",
-        Stop::Refunded if sees_goods && ledger.is_called_off(Decimal::ZERO) => "it is refunded in full",
+        Stop::Refunded if sees_goods && ledger.is_called_off(Decimal::ZERO) => {
+            "it is refunded in full"
+        }
         _ => return None,
     };
-    Some(Issue::new(IssueCode::GoodsStopped).subject(stop.as_str()).value(why).detail(where_goods_are(ledger, erp)))
+    Some(
+        Issue::new(IssueCode::GoodsStopped)
+            .subject(stop.as_str())
+            .value(why)
+            .detail(where_goods_are(ledger, erp)),
+    )
 }
 
 fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
     match ledger.fulfilment {
         Fulfilment::Shipped => "The goods have already left.",
         _ if erp.amends => "The goods wait.",
-        _ => "This kind of ERP cannot hold goods: stop the delivery there by hand, and release it afterwards.",
+        _ => {
+            "This kind of ERP cannot hold goods: stop the delivery there by hand, and release it afterwards."
+        }
     }
 }

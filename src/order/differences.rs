@@ -1,7 +1,9 @@
 //! Turns the comparison with the ERP into issues, with advice that follows from its figures. No I/O
 //! and no clock.
 
-use model::ledger::{Books, Comparison, Difference, DifferenceKind, DocumentKind, Goods, Ledger, Stop};
+use model::ledger::{
+    Books, Comparison, Difference, DifferenceKind, DocumentKind, Goods, Ledger, Stop,
+};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -45,7 +47,13 @@ fn explains(cause: &Issue, code: IssueCode) -> bool {
         // An amendment without changes was to stop or release the goods.
         C::ChangeRejected if changes.is_empty() => code == C::DeliveryDiffers,
         C::ChangeRejected if !changes.iter().any(decision::is_of_lines) => false,
-        other => CAUSES.contains(&other) && matches!(code, C::ShortDelivery | C::ExcessDelivery | C::NetSaleDiffers),
+        other => {
+            CAUSES.contains(&other)
+                && matches!(
+                    code,
+                    C::ShortDelivery | C::ExcessDelivery | C::NetSaleDiffers
+                )
+        }
     }
 }
 
@@ -65,9 +73,12 @@ pub fn review(
     // The credit note of the refund that is due takes a cancelled order's invoice back.
     let awaits_refund = ledger.state.is_cancelled()
         && issues.has_open(&[IssueCode::PaidNotRefunded])
-        && raised.iter().any(|issue| issue.code == IssueCode::NetSaleDiffers);
+        && raised
+            .iter()
+            .any(|issue| issue.code == IssueCode::NetSaleDiffers);
     for &code in IssueCode::COMPARED {
-        let is_cause = |(cause, state): &(Issue, State)| *state == State::Open && explains(cause, code);
+        let is_cause =
+            |(cause, state): &(Issue, State)| *state == State::Open && explains(cause, code);
         let is_of_money = matches!(code, IssueCode::NetSaleDiffers | IssueCode::PaymentDiffers);
         let has_cause = (has_books && issues.0.iter().any(is_cause))
             || (has_dead_letter && is_of_money)
@@ -78,14 +89,17 @@ pub fn review(
         match raised.iter().find(|issue| issue.code == code) {
             Some(_) if has_cause => issues.end(|issue| issue.code == code),
             // Version 0.2 showed no amount, so nobody has accepted one.
-            Some(issue) if issue.params.amount.is_none() && issues.0.iter().any(is_closed_by_0_2) => {}
+            Some(issue)
+                if issue.params.amount.is_none() && issues.0.iter().any(is_closed_by_0_2) => {}
             issue => issues.set(code, issue.cloned()),
         }
     }
     decision::review(issues, ledger, erp);
 
     if awaits_refund
-        || [IssueCode::COMPARED, CAUSES, &[IssueCode::GoodsReturned]].iter().any(|codes| issues.has_open(codes))
+        || [IssueCode::COMPARED, CAUSES, &[IssueCode::GoodsReturned]]
+            .iter()
+            .any(|codes| issues.has_open(codes))
     {
         Verdict::Differs
     } else if has_dead_letter {
@@ -101,7 +115,12 @@ pub fn review(
 #[must_use]
 pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
     use DifferenceKind as D;
-    let has = |kind| comparison.differences.iter().any(|difference| difference.kind == kind);
+    let has = |kind| {
+        comparison
+            .differences
+            .iter()
+            .any(|difference| difference.kind == kind)
+    };
     let code_of = |difference: &Difference| match difference.kind {
         D::MissingSale => IssueCode::SaleMissing,
         D::ActiveSale => IssueCode::ReopenedInErp,
@@ -117,23 +136,33 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
         D::Payment | D::Payer => IssueCode::PaymentDiffers,
     };
     let issue = |&code: &IssueCode| {
-        let own: Vec<&Difference> = comparison.differences.iter().filter(|one| code_of(one) == code).collect();
+        let own: Vec<&Difference> = comparison
+            .differences
+            .iter()
+            .filter(|one| code_of(one) == code)
+            .collect();
         let first = *own.first()?;
-        let mut sentences: Vec<String> =
-            own.iter().take(5).filter_map(|difference| figures(difference, ledger)).collect();
+        let mut sentences: Vec<String> = own
+            .iter()
+            .take(5)
+            .filter_map(|difference| figures(difference, ledger))
+            .collect();
         let mut issue = Issue::new(code).subject(&subject(&own));
         if matches!(first.kind, D::Shortfall | D::Excess) {
             issue = issue.value(&goods(&own));
         }
-        sentences.extend(advice(first, comparison, ledger).map(|advice| advice.text(first, ledger)));
+        sentences
+            .extend(advice(first, comparison, ledger).map(|advice| advice.text(first, ledger)));
         if !sentences.is_empty() {
             issue = issue.detail(&sentences.join(" "));
         }
         let money = own.iter().find(|difference| difference.kind == D::NetSale);
-        Some(match money.zip(Currency::from_code(&ledger.order.currency)) {
-            Some((money, currency)) => issue.amount(money.gap().abs(), currency),
-            None => issue,
-        })
+        Some(
+            match money.zip(Currency::from_code(&ledger.order.currency)) {
+                Some((money, currency)) => issue.amount(money.gap().abs(), currency),
+                None => issue,
+            },
+        )
     };
     IssueCode::COMPARED.iter().filter_map(issue).collect()
 }
@@ -142,7 +171,12 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
 fn subject(differences: &[&Difference]) -> String {
     let mut digest = Sha256::new();
     for difference in differences {
-        digest.update(format!("{} {} {}\n", difference.kind, name(difference), difference.gap()));
+        digest.update(format!(
+            "{} {} {}\n",
+            difference.kind,
+            name(difference),
+            difference.gap()
+        ));
     }
     format!("{FIGURES}{}", hex::encode(&digest.finalize()[..8]))
 }
@@ -152,25 +186,44 @@ fn name(difference: &Difference) -> &str {
 }
 
 fn goods(differences: &[&Difference]) -> String {
-    let lines = differences.iter().filter(|difference| difference.kind != DifferenceKind::NetSale);
-    lines.map(|line| format!("{} of '{}'", line.gap().abs(), name(line))).collect::<Vec<_>>().join(", ")
+    let lines = differences
+        .iter()
+        .filter(|difference| difference.kind != DifferenceKind::NetSale);
+    lines
+        .map(|line| format!("{} of '{}'", line.gap().abs(), name(line)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn money(amount: Decimal, ledger: &Ledger) -> String {
     let digits = ledger.order.minor_digits();
-    format!("{:.*} {}", digits as usize, amount.round_dp(digits), ledger.order.currency)
+    format!(
+        "{:.*} {}",
+        digits as usize,
+        amount.round_dp(digits),
+        ledger.order.currency
+    )
 }
 
 /// Both sides of a difference, as a sentence.
 fn figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
     let (shop, erp) = difference.shop.zip(difference.erp)?;
     let name = name(difference);
-    let amounts = || format!("{} in the shop and {} in the ERP", money(shop, ledger), money(erp, ledger));
+    let amounts = || {
+        format!(
+            "{} in the shop and {} in the ERP",
+            money(shop, ledger),
+            money(erp, ledger)
+        )
+    };
     Some(match difference.kind {
         DifferenceKind::NetSale => format!("The net sale is {}.", amounts()),
         DifferenceKind::Payment => format!("The payment {name} is {}.", amounts()),
         DifferenceKind::Payer => {
-            format!("The payment {name} of {} belongs to another customer than the invoice.", money(erp, ledger))
+            format!(
+                "The payment {name} of {} belongs to another customer than the invoice.",
+                money(erp, ledger)
+            )
         }
         _ => format!("Of '{name}' the customer gets {shop} by the shop and {erp} by the ERP."),
     })
@@ -239,14 +292,19 @@ fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
     let tolerance = books.tolerance(ledger.order.minor_digits());
     let is_explained = (gap + surplus).abs() <= tolerance;
     let unnamed = |goods: Goods| (goods.returned - goods.credited_returns).max(Decimal::ZERO);
-    let returned: Decimal =
-        ledger.goods().filter_map(|(line, goods)| ledger.order.price_of(line, unnamed(goods))).sum();
-    let is_return = (gap + returned).abs() <= tolerance && returned <= balance.credited() + tolerance;
+    let returned: Decimal = ledger
+        .goods()
+        .filter_map(|(line, goods)| ledger.order.price_of(line, unnamed(goods)))
+        .sum();
+    let is_return =
+        (gap + returned).abs() <= tolerance && returned <= balance.credited() + tolerance;
     match (balance.is_cancelled, is_explained, gap > Decimal::ZERO) {
         (true, _, true) => Advice::ReverseInvoice,
         (true, _, false) => Advice::CancelCredit,
         (false, _, false) if is_return => Advice::CreditedTwice,
-        (false, true, false) if (gap + books.reversed).abs() <= tolerance => Advice::InvoiceAgainOrRefund,
+        (false, true, false) if (gap + books.reversed).abs() <= tolerance => {
+            Advice::InvoiceAgainOrRefund
+        }
         (false, true, true) => Advice::AddCredit,
         (false, true, false) if -gap <= balance.refundable() => Advice::RefundOrCancelCredit,
         _ => Advice::UndoChange,
@@ -278,7 +336,9 @@ impl Advice {
                  and its delivery, and book the return once it is back. If the customer is to pay for it, add it to \
                  the order in the shop, and remove any line that was added in the ERP."
             }
-            Advice::ReverseInvoice => "The order is cancelled: reverse the invoice with a credit note of {gap}.",
+            Advice::ReverseInvoice => {
+                "The order is cancelled: reverse the invoice with a credit note of {gap}."
+            }
             Advice::CancelCredit => {
                 "The order is cancelled, and {gap} more is credited than invoiced. Cancel or reverse that credit."
             }

@@ -51,13 +51,21 @@ pub enum EraseError {
 ///
 /// # Errors
 /// An [`EraseError`]; nothing has changed.
-pub fn erase(db: &mut Db, tenant_id: &TenantId, target: Target<'_>, reason: &str) -> Result<usize, EraseError> {
+pub fn erase(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    target: Target<'_>,
+    reason: &str,
+) -> Result<usize, EraseError> {
     db.transaction(LOCK_WAIT, |db| {
         if let Target::Customer(customer) = target
             && customer.contains('@')
             && let Some(order_id) = inbox::find_in_progress(db, tenant_id, customer)?
         {
-            return Ok(Err(EraseError::Open { order_id, why: UNPROCESSED_EVENT.to_owned() }));
+            return Ok(Err(EraseError::Open {
+                order_id,
+                why: UNPROCESSED_EVENT.to_owned(),
+            }));
         }
         let found = find(db, tenant_id, target)?;
         let order_ids: Vec<&OrderId> = found.iter().collect();
@@ -65,7 +73,10 @@ pub fn erase(db: &mut Db, tenant_id: &TenantId, target: Target<'_>, reason: &str
         let orders = order::lock_all(db, tenant_id, &order_ids)?;
         for order in &orders {
             if let Some(why) = pending_work(db, tenant_id, order)? {
-                return Ok(Err(EraseError::Open { order_id: order.order_id.to_string(), why }));
+                return Ok(Err(EraseError::Open {
+                    order_id: order.order_id.to_string(),
+                    why,
+                }));
             }
         }
         let now = db.now()?;
@@ -78,7 +89,11 @@ pub fn erase(db: &mut Db, tenant_id: &TenantId, target: Target<'_>, reason: &str
             }
             audit(db, tenant_id, &order.order_id, reason, now)?;
         }
-        Ok(if orders.is_empty() { Err(EraseError::Unknown) } else { Ok(orders.len()) })
+        Ok(if orders.is_empty() {
+            Err(EraseError::Unknown)
+        } else {
+            Ok(orders.len())
+        })
     })?
 }
 
@@ -94,7 +109,11 @@ fn find(db: &mut Db, tenant_id: &TenantId, target: Target<'_>) -> Result<Vec<Ord
     };
     // `order_names` also holds names and numbers, which must not match, so only email addresses are
     // looked up there. Some shops use the address as the customer id.
-    let addresses = if customer.contains('@') { email::spellings(customer) } else { BTreeSet::new() };
+    let addresses = if customer.contains('@') {
+        email::spellings(customer)
+    } else {
+        BTreeSet::new()
+    };
     let mut found = BTreeSet::new();
     for id in addresses.iter().map(String::as_str).chain([customer]) {
         found.extend(on_db!(&mut *db, conn => orders::table
@@ -114,9 +133,15 @@ fn find(db: &mut Db, tenant_id: &TenantId, target: Target<'_>) -> Result<Vec<Ord
 }
 
 /// Describes what is still pending for an order, if anything.
-fn pending_work(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<Option<String>, DbError> {
+fn pending_work(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<Option<String>, DbError> {
     if order.has_open_rejection() {
-        return Ok(Some("the ERP rejected it, and no operator has resolved that yet".to_owned()));
+        return Ok(Some(
+            "the ERP rejected it, and no operator has resolved that yet".to_owned(),
+        ));
     }
     if is_in_progress(db, &OrderKey::of_issues(tenant_id, order))? {
         return Ok(Some(UNPROCESSED_EVENT.to_owned()));
@@ -134,12 +159,19 @@ fn pending_work(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<O
 /// Whether an order has a pending event or an open issue.
 fn is_in_progress(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
     Ok(events::first_pending(db, key)?.is_some()
-        || issues::of_order(db, key)?.iter().any(|(_, state)| *state == issues::State::Open))
+        || issues::of_order(db, key)?
+            .iter()
+            .any(|(_, state)| *state == issues::State::Open))
 }
 
 /// Removes personal data from the order, and marks it as erased so that no later update restores
 /// it.
-fn erase_content(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
+fn erase_content(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let kept = anonymize(order::whole(db, tenant_id, order)?);
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((
@@ -162,12 +194,23 @@ fn erase_shipments_and_refunds(
 ) -> Result<(), DbError> {
     for row in shipment::of_orders(db, tenant_id, &[&order.order_id])? {
         let shipment: Shipment = order::read(&row.document)?;
-        let kept = Shipment { tracking_number: None, tracking_url: None, ..shipment };
+        let kept = Shipment {
+            tracking_number: None,
+            tracking_url: None,
+            ..shipment
+        };
         shipment::replace(db, &row, &kept, now)?;
     }
     for row in refund::of_order(db, tenant_id, &order.order_id)? {
         let refund: Refund = order::read(&row.document)?;
-        refund::replace(db, &row, &Refund { reason: None, ..refund })?;
+        refund::replace(
+            db,
+            &row,
+            &Refund {
+                reason: None,
+                ..refund
+            },
+        )?;
     }
     Ok(())
 }
@@ -183,7 +226,11 @@ fn anonymize(order: Order) -> Order {
         items: order.items.into_iter().map(anonymize_line).collect(),
         prices_include_tax: order.prices_include_tax,
         totals: order.totals,
-        discounts: order.discounts.into_iter().map(anonymize_discount).collect(),
+        discounts: order
+            .discounts
+            .into_iter()
+            .map(anonymize_discount)
+            .collect(),
         billing_address: order.billing_address.map(country_only),
         shipping_address: order.shipping_address.map(country_only),
         payment: order.payment.map(anonymize_payment),
@@ -216,14 +263,40 @@ fn anonymize_line(line: OrderLine) -> OrderLine {
 }
 
 /// A discount code may be personal.
-fn anonymize_discount(Discount { code: _, kind, amount, tax_amount, applies_to }: Discount) -> Discount {
-    Discount { code: None, kind, amount, tax_amount, applies_to }
+fn anonymize_discount(
+    Discount {
+        code: _,
+        kind,
+        amount,
+        tax_amount,
+        applies_to,
+    }: Discount,
+) -> Discount {
+    Discount {
+        code: None,
+        kind,
+        amount,
+        tax_amount,
+        applies_to,
+    }
 }
 
 /// Accounting needs every field.
 fn anonymize_payment(payment: OrderPayment) -> OrderPayment {
-    let OrderPayment { method, status, reference, amount, hold_until_paid } = payment;
-    OrderPayment { method, status, reference, amount, hold_until_paid }
+    let OrderPayment {
+        method,
+        status,
+        reference,
+        amount,
+        hold_until_paid,
+    } = payment;
+    OrderPayment {
+        method,
+        status,
+        reference,
+        amount,
+        hold_until_paid,
+    }
 }
 
 /// The tax depends on the country.

@@ -105,23 +105,38 @@ pub enum EventData {
 }
 
 /// The events of an order, oldest first, or `None` if the order does not exist.
-pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<Vec<Event>>, DbError> {
+pub fn of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<Vec<Event>>, DbError> {
     db.snapshot(|db| {
         let order = orders::table.find((tenant_id, order_id));
-        let order_exists: bool = on_db!(&mut *db, conn => diesel::select(exists(order)).get_result(conn))?;
+        let order_exists: bool =
+            on_db!(&mut *db, conn => diesel::select(exists(order)).get_result(conn))?;
         if !order_exists {
             return Ok(None);
         }
         let commands = commands(db, tenant_id, order_id)?;
-        let operation_ids: Vec<String> = commands.iter().map(|event| event.operation_id.clone()).collect();
+        let operation_ids: Vec<String> = commands
+            .iter()
+            .map(|event| event.operation_id.clone())
+            .collect();
         let decisions = audit_log::about(db, tenant_id, &operation_ids)?;
-        let mut covered: HashSet<String> = decisions.iter().map(|(_, decision)| decision.decision_id.clone()).collect();
+        let mut covered: HashSet<String> = decisions
+            .iter()
+            .map(|(_, decision)| decision.decision_id.clone())
+            .collect();
         let mut events = payments(db, tenant_id, order_id)?;
         events.extend(refunds(db, tenant_id, order_id)?);
         events.extend(shipments(db, tenant_id, order_id)?);
         events.extend(mails(db, tenant_id, &operation_ids)?);
         covered.extend(events.iter().map(|event| event.operation_id.clone()));
-        events.extend(commands.into_iter().filter(|command| !covered.contains(&command.operation_id)));
+        events.extend(
+            commands
+                .into_iter()
+                .filter(|command| !covered.contains(&command.operation_id)),
+        );
         events.extend(decisions.into_iter().map(|(operation_id, decision)| Event {
             at: decision.at,
             operation_id,
@@ -139,7 +154,14 @@ pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result
 const MAX_EVENTS: i64 = 500;
 
 fn commands(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
-    let rows: Vec<(db::Timestamp, String, String, String, Status, Option<String>)> = on_db!(db, conn => operations::table
+    let rows: Vec<(
+        db::Timestamp,
+        String,
+        String,
+        String,
+        Status,
+        Option<String>,
+    )> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(order_id))
         .filter(retained())
@@ -157,7 +179,12 @@ fn commands(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec
     let event = |(at, operation_id, name, client_id, status, error)| Event {
         at,
         operation_id,
-        data: EventData::Command { name, client_id, status, error },
+        data: EventData::Command {
+            name,
+            client_id,
+            status,
+            error,
+        },
     };
     Ok(rows.into_iter().rev().map(event).collect())
 }
@@ -172,8 +199,16 @@ fn payments(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec
         .load(conn))?;
     let event = |row: PaymentRow| {
         let payment = order::read(&row.document)?;
-        let data = EventData::Payment { payment_id: row.payment_id, client_id: row.client_id, payment };
-        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
+        let data = EventData::Payment {
+            payment_id: row.payment_id,
+            client_id: row.client_id,
+            payment,
+        };
+        Ok(Event {
+            at: row.created_at,
+            operation_id: row.operation_id,
+            data,
+        })
     };
     rows.into_iter().rev().map(event).collect()
 }
@@ -182,8 +217,16 @@ fn refunds(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<
     let rows = refund::of_order(db, tenant_id, order_id)?.into_iter();
     rows.map(|row| {
         let refund = order::read(&row.document)?;
-        let data = EventData::Refund { refund_id: row.refund_id, client_id: row.client_id, refund };
-        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
+        let data = EventData::Refund {
+            refund_id: row.refund_id,
+            client_id: row.client_id,
+            refund,
+        };
+        Ok(Event {
+            at: row.created_at,
+            operation_id: row.operation_id,
+            data,
+        })
     })
     .collect()
 }
@@ -192,14 +235,26 @@ fn shipments(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Ve
     let rows = shipment::of_orders(db, tenant_id, &[order_id])?.into_iter();
     rows.map(|row| {
         let shipment = order::read(&row.document)?;
-        let data = EventData::Shipment { shipment_id: row.shipment_id, client_id: row.client_id, shipment };
-        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
+        let data = EventData::Shipment {
+            shipment_id: row.shipment_id,
+            client_id: row.client_id,
+            shipment,
+        };
+        Ok(Event {
+            at: row.created_at,
+            operation_id: row.operation_id,
+            data,
+        })
     })
     .collect()
 }
 
 /// The emails that these operations queued. An email shares its id with its outbox message.
-fn mails(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
+fn mails(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_ids: &[String],
+) -> Result<Vec<Event>, DbError> {
     let rows: Vec<Message> = on_db!(db, conn => messages::table
         .inner_join(outbox::table.on(outbox::tenant_id
             .eq(messages::tenant_id)
@@ -222,20 +277,45 @@ fn mails(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<
     Ok(rows.into_iter().map(event).collect())
 }
 
-fn attempts(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
+fn attempts(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_ids: &[String],
+) -> Result<Vec<Event>, DbError> {
     let sent: Vec<(String, String, Kind)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))
         .filter(outbox::kind.eq_any(Kind::known()))
         .select((outbox::message_id, outbox::operation_id, outbox::kind))
         .load(conn))?;
-    let message_ids: Vec<String> = sent.iter().map(|(message_id, ..)| message_id.clone()).collect();
+    let message_ids: Vec<String> = sent
+        .iter()
+        .map(|(message_id, ..)| message_id.clone())
+        .collect();
     let attempts = attempt::of_messages(db, tenant_id, &message_ids)?;
     let event = |attempt: attempt::Attempt| {
-        let (_, operation_id, kind) = sent.iter().find(|(message_id, ..)| *message_id == attempt.message_id)?;
-        let attempt::Attempt { number, ended_at, outcome, detail, .. } = attempt;
-        let data = EventData::Attempt { kind: *kind, number, ended_at, outcome, detail };
-        Some(Event { at: attempt.started_at, operation_id: operation_id.clone(), data })
+        let (_, operation_id, kind) = sent
+            .iter()
+            .find(|(message_id, ..)| *message_id == attempt.message_id)?;
+        let attempt::Attempt {
+            number,
+            ended_at,
+            outcome,
+            detail,
+            ..
+        } = attempt;
+        let data = EventData::Attempt {
+            kind: *kind,
+            number,
+            ended_at,
+            outcome,
+            detail,
+        };
+        Some(Event {
+            at: attempt.started_at,
+            operation_id: operation_id.clone(),
+            data,
+        })
     };
     Ok(attempts.into_iter().filter_map(event).collect())
 }

@@ -24,14 +24,28 @@ pub fn load(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger,
 }
 
 /// Loads the state and the balance, for lists. The lines and shipments of an order can be megabytes.
-pub fn load_without_goods(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger, DbError> {
+pub fn load_without_goods(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+) -> Result<Ledger, DbError> {
     load_money(db, tenant_id, row, order::read(&row.document)?)
 }
 
-fn load_money(db: &mut Db, tenant_id: &TenantId, row: &OrderRow, order: Order) -> Result<Ledger, DbError> {
+fn load_money(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+    order: Order,
+) -> Result<Ledger, DbError> {
     let (paid, refunded) = row.paid_and_refunded()?;
     let lowered_lines = serde_json::from_str(row.lowered_lines.as_deref().unwrap_or("[]"))
-        .map_err(|_| DbError::Bug(format!("the lowered lines of order {} cannot be read", row.order_id)))?;
+        .map_err(|_| {
+            DbError::Bug(format!(
+                "the lowered lines of order {} cannot be read",
+                row.order_id
+            ))
+        })?;
     let mut ledger = Ledger {
         lowered_lines,
         state: row.state(),
@@ -53,14 +67,26 @@ fn load_money(db: &mut Db, tenant_id: &TenantId, row: &OrderRow, order: Order) -
 }
 
 /// Like [`load`], by the order's id.
-pub fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<Ledger>, DbError> {
-    order::find(db, tenant_id, order_id)?.map(|row| load(db, tenant_id, &row)).transpose()
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<Ledger>, DbError> {
+    order::find(db, tenant_id, order_id)?
+        .map(|row| load(db, tenant_id, &row))
+        .transpose()
 }
 
 /// Loads a consistent ledger without a lock. `None` if nothing has happened to the order yet.
-pub fn load_if_changed(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<Ledger>, DbError> {
+pub fn load_if_changed(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<Ledger>, DbError> {
     let mut loaded = None;
-    while let Some(row) = order::find(db, tenant_id, order_id)?.filter(|row| row.version > FIRST_VERSION) {
+    while let Some(row) =
+        order::find(db, tenant_id, order_id)?.filter(|row| row.version > FIRST_VERSION)
+    {
         match loaded {
             Some((version, ledger)) if version == row.version => return Ok(Some(ledger)),
             _ => loaded = Some((row.version, load(db, tenant_id, &row)?)),
@@ -70,9 +96,14 @@ pub fn load_if_changed(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) ->
 }
 
 fn closed_issues(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Vec<Issue>, DbError> {
-    let Some(key) = OrderKey::of(tenant_id, row) else { return Ok(Vec::new()) };
+    let Some(key) = OrderKey::of(tenant_id, row) else {
+        return Ok(Vec::new());
+    };
     let all = issues::of_order(db, &key)?.into_iter();
-    Ok(all.filter(|(_, state)| *state == State::Closed).map(|(issue, _)| issue).collect())
+    Ok(all
+        .filter(|(_, state)| *state == State::Closed)
+        .map(|(issue, _)| issue)
+        .collect())
 }
 
 fn load_refunds(
@@ -83,19 +114,30 @@ fn load_refunds(
     ledger: &mut Ledger,
 ) -> Result<(), DbError> {
     let is_deleted_by_hand = |refund_id: &str| {
-        let deleted =
-            Issue::refund_deleted(&row.channel, row.external_order_id.as_deref().unwrap_or_default(), refund_id);
+        let deleted = Issue::refund_deleted(
+            &row.channel,
+            row.external_order_id.as_deref().unwrap_or_default(),
+            refund_id,
+        );
         closed.iter().any(|issue| issue.is(&deleted))
     };
     let mut without_split = Vec::new();
     for stored in refund::of_order(db, tenant_id, &row.order_id)? {
-        if stored.external_refund_id.as_deref().is_some_and(is_deleted_by_hand) {
+        if stored
+            .external_refund_id
+            .as_deref()
+            .is_some_and(is_deleted_by_hand)
+        {
             continue;
         }
         let id = Some(stored.refund_id);
         let refund = order::read(&stored.document)?;
         match &stored.split {
-            Some(split) => ledger.refunds.push(RefundEntry { id, refund, split: order::read(split)? }),
+            Some(split) => ledger.refunds.push(RefundEntry {
+                id,
+                refund,
+                split: order::read(split)?,
+            }),
             None => without_split.push((id, refund)),
         }
     }
@@ -109,9 +151,18 @@ pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
     let mut refunds = Vec::new();
     for Issue { code, params, .. } in closed {
         let is_same_currency = params.currency.as_ref() == Some(&ledger.order.currency);
-        let Some(amount) = params.amount.as_deref().and_then(exact).filter(|_| is_same_currency) else { continue };
+        let Some(amount) = params
+            .amount
+            .as_deref()
+            .and_then(exact)
+            .filter(|_| is_same_currency)
+        else {
+            continue;
+        };
         match code {
-            IssueCode::PaymentMismatch | IssueCode::PaymentNotSent => ledger.adopt_payment(amount, params.paid_at),
+            IssueCode::PaymentMismatch | IssueCode::PaymentNotSent => {
+                ledger.adopt_payment(amount, params.paid_at)
+            }
             IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent => {
                 let refund = Refund {
                     order_id: String::new(),

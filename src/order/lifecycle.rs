@@ -14,7 +14,9 @@ use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Issue, IssueCode, of_erp};
-use crate::outbox::{Cause, Kind, State, cause, enqueue_notice, enqueue_shop_notification, make_next_due};
+use crate::outbox::{
+    Cause, Kind, State, cause, enqueue_notice, enqueue_shop_notification, make_next_due,
+};
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Destination, NO_ERP};
 use crate::store::order::OrderRow;
@@ -27,9 +29,17 @@ const FETCH_HEAD_START: Duration = Duration::from_secs(15);
 
 /// Notifies the shop that sold the order. Returns `false` and writes nothing if the shop has no
 /// connection, or has reused the order's id for another order.
-pub fn notify_shop(db: &mut Db, cause: Cause<'_>, order: &OrderRow, message: &ShopMessage) -> Result<bool, DbError> {
-    let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
-    if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP)
+pub fn notify_shop(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    message: &ShopMessage,
+) -> Result<bool, DbError> {
+    let Some(shop) = Destination::shop(&order.channel) else {
+        return Ok(false);
+    };
+    if connection::find(db, cause.tenant_id, shop)?
+        .is_none_or(|connection| connection.kind == NO_ERP)
         || issues::exists_for(db, cause.tenant_id, order, IssueCode::OrderIdReused)?
     {
         return Ok(false);
@@ -39,8 +49,14 @@ pub fn notify_shop(db: &mut Db, cause: Cause<'_>, order: &OrderRow, message: &Sh
 }
 
 /// Tells the shop of a cancellation that did not come from it. Returns whether a message was queued.
-pub fn announce_cancellation(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
-    let message = ShopMessage::Cancelled { fulfilment: order.fulfilment };
+pub fn announce_cancellation(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+) -> Result<bool, DbError> {
+    let message = ShopMessage::Cancelled {
+        fulfilment: order.fulfilment,
+    };
     notify_shop(db, cause, order, &message)
 }
 
@@ -69,11 +85,17 @@ pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), Db
 
 /// Whether it is certain that the ERP never got the order. Without its messages, which expire,
 /// that is not.
-pub fn was_never_exported(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
+pub fn was_never_exported(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<bool, DbError> {
     let states = states(db, tenant_id, order, &Kind::exports())?;
     Ok(order.erp_reference.is_none()
         && !states.is_empty()
-        && states.iter().all(|state| matches!(state, State::Withdrawn | State::Rejected)))
+        && states
+            .iter()
+            .all(|state| matches!(state, State::Withdrawn | State::Rejected)))
 }
 
 /// Where an order's messages to the ERP stood when its sale was read.
@@ -88,7 +110,12 @@ pub enum Backlog {
 }
 
 /// The backlog of an order whose sale was requested at `read_at`.
-pub fn backlog(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, read_at: Timestamp) -> Result<Backlog, DbError> {
+pub fn backlog(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    read_at: Timestamp,
+) -> Result<Backlog, DbError> {
     let ended_since = attempts::table
         .filter(attempts::tenant_id.eq(outbox::tenant_id))
         .filter(attempts::message_id.eq(outbox::message_id))
@@ -101,15 +128,21 @@ pub fn backlog(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, read_at: Tim
         .select((outbox::kind, outbox::state))
         .load(conn))?;
     let is_pending = |(kind, state): &(Kind, State)| {
-        *state != State::DeadLetter || matches!(kind, Kind::Erp(MessageType::OrderReopened | MessageType::OrderAmended))
+        *state != State::DeadLetter
+            || matches!(
+                kind,
+                Kind::Erp(MessageType::OrderReopened | MessageType::OrderAmended)
+            )
     };
-    Ok(if order.updated_at > read_at || messages.iter().any(is_pending) {
-        Backlog::Pending
-    } else if messages.is_empty() {
-        Backlog::Empty
-    } else {
-        Backlog::DeadLetter
-    })
+    Ok(
+        if order.updated_at > read_at || messages.iter().any(is_pending) {
+            Backlog::Pending
+        } else if messages.is_empty() {
+            Backlog::Empty
+        } else {
+            Backlog::DeadLetter
+        },
+    )
 }
 
 /// Withdraws the message of a refund that the ERP certainly does not have, so that no retry books
@@ -135,7 +168,13 @@ pub fn withdraw_unsent_refund(tx: &mut Tx<'_>, refund: &RefundRow) -> Result<boo
         tx.request.retention,
         tx.now,
     )?;
-    make_next_due(tx.db, &refund.tenant_id, Destination::Refunds, &[&refund.order_id], tx.now)?;
+    make_next_due(
+        tx.db,
+        &refund.tenant_id,
+        Destination::Refunds,
+        &[&refund.order_id],
+        tx.now,
+    )?;
     Ok(!operation_ids.is_empty())
 }
 
@@ -146,12 +185,16 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
     let payments = payment::of_order(tx.db, &tx.request.tenant_id, &row.order_id)?;
     let mut enqueue = |notice: Notice<'_>| {
         let operation_id = new_operation_id();
-        let cause = Cause { operation_id: &operation_id, ..cause(tx) };
+        let cause = Cause {
+            operation_id: &operation_id,
+            ..cause(tx)
+        };
         begin_operation(tx.db, cause, &row.order_id, &tx.request.client_id)?;
         enqueue_notice(tx.db, cause, row, notice)
     };
     for (count, stored) in (1..).zip(&payments) {
-        let ends_wait = count == payments.len() && order.waits_for_payment() && !ledger.awaits_payment;
+        let ends_wait =
+            count == payments.len() && order.waits_for_payment() && !ledger.awaits_payment;
         let payment = &crate::store::order::read(&stored.document)?;
         enqueue(Notice::PaymentReceived {
             payment_id: &stored.payment_id,
@@ -172,7 +215,12 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
     Ok(())
 }
 
-fn states(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, kinds: &[Kind]) -> Result<Vec<State>, DbError> {
+fn states(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    kinds: &[Kind],
+) -> Result<Vec<State>, DbError> {
     Ok(on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
@@ -185,7 +233,12 @@ fn states(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, kinds: &[Kind]) -
 /// such as a product's new SKU, cause no webhook. If the order has changed, the inbox replaces the
 /// export; if the shop does not respond, it is sent as it is.
 pub(crate) fn fetch_before_export(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), DbError> {
-    let Cause { tenant_id, operation_id, now, .. } = cause(tx);
+    let Cause {
+        tenant_id,
+        operation_id,
+        now,
+        ..
+    } = cause(tx);
     if shop::request_fetch(tx.db, tenant_id, order)? {
         on_db!(&mut *tx.db, conn => diesel::update(outbox::table
             .filter(outbox::tenant_id.eq(tenant_id))
@@ -204,12 +257,15 @@ pub(crate) fn report_rejected_change(
     order: &OrderRow,
     reason: &str,
 ) -> Result<(), DbError> {
-    let payload: String =
-        on_db!(&mut *db, conn => outbox::table.find((tenant_id, message_id)).select(outbox::payload).first(conn))?;
-    let content = json::parse(payload.as_bytes()).ok().map(|payload| Content::read(&payload));
+    let payload: String = on_db!(&mut *db, conn => outbox::table.find((tenant_id, message_id)).select(outbox::payload).first(conn))?;
+    let content = json::parse(payload.as_bytes())
+        .ok()
+        .map(|payload| Content::read(&payload));
     let versions = content.and_then(|content| content.previous.zip(content.order));
     let changes = versions.map(|(old, new)| diff::between(&old, &new));
-    let issue = Issue::new(IssueCode::ChangeRejected).subject(message_id).detail(reason);
+    let issue = Issue::new(IssueCode::ChangeRejected)
+        .subject(message_id)
+        .detail(reason);
     let issue = match changes.filter(|changes| !changes.is_empty()) {
         Some(changes) => issue.changes(&changes),
         None => issue.value("the goods were to be stopped or released"),
@@ -225,7 +281,12 @@ pub fn new_operation_id() -> String {
 
 /// Inserts an operation that no client submitted. It gets a claim like any other, so that retention
 /// deletes it.
-pub fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &OrderId, who: &str) -> Result<(), DbError> {
+pub fn begin_operation(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order_id: &OrderId,
+    who: &str,
+) -> Result<(), DbError> {
     begin_command(db, cause, "orders.repeat", order_id, who)
 }
 

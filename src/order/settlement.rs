@@ -49,32 +49,67 @@ pub struct RecordedRefund {
 
 /// What there is to settle of an order, if anything. No I/O and no clock.
 #[must_use]
-pub fn plan(options: Bookkeeping, history: &History, ledger: &Ledger, comparison: &Comparison) -> Option<Settlement> {
+pub fn plan(
+    options: Bookkeeping,
+    history: &History,
+    ledger: &Ledger,
+    comparison: &Comparison,
+) -> Option<Settlement> {
     let books = comparison.books.as_ref()?;
     let refund_ids = |is_meant: &dyn Fn(&RecordedRefund) -> bool| -> Vec<String> {
-        history.refunds.iter().filter(|refund| is_meant(refund)).map(|refund| refund.id.clone()).collect()
+        history
+            .refunds
+            .iter()
+            .filter(|refund| is_meant(refund))
+            .map(|refund| refund.id.clone())
+            .collect()
     };
-    let is_invoiced = books.documents.iter().any(|document| document.kind == DocumentKind::Invoice && document.posted);
+    let is_invoiced = books
+        .documents
+        .iter()
+        .any(|document| document.kind == DocumentKind::Invoice && document.posted);
     let is_due = options.is_invoice_due(ledger);
-    let invoices = options.invoices_at(history.began_at) && (is_due || (is_invoiced && !ledger.paid.is_zero()));
+    let invoices = options.invoices_at(history.began_at)
+        && (is_due || (is_invoiced && !ledger.paid.is_zero()));
     let credit_notes = refund_ids(&|refund| is_invoiced && options.invoices_at(refund.at));
-    let payouts =
-        refund_ids(&|refund| !comparison.payments.is_empty() && refund.is_of_shop && options.pays_out_at(refund.at));
+    let payouts = refund_ids(&|refund| {
+        !comparison.payments.is_empty() && refund.is_of_shop && options.pays_out_at(refund.at)
+    });
     if !invoices && credit_notes.is_empty() && payouts.is_empty() {
         return None;
     }
-    let digest = Sha256::digest(format!("{is_due} {} {}", ledger.fulfilment, comparison.to_json()));
-    Some(Settlement { invoices, credit_notes, payouts, figures: hex::encode(&digest[..16]) })
+    let digest = Sha256::digest(format!(
+        "{is_due} {} {}",
+        ledger.fulfilment,
+        comparison.to_json()
+    ));
+    Some(Settlement {
+        invoices,
+        credit_notes,
+        payouts,
+        figures: hex::encode(&digest[..16]),
+    })
 }
 
 /// The issue of what a settlement has left undone.
 #[must_use]
-pub fn left_undone(options: Bookkeeping, settlement: &Settlement, ledger: &Ledger, books: &Books) -> Option<Issue> {
+pub fn left_undone(
+    options: Bookkeeping,
+    settlement: &Settlement,
+    ledger: &Ledger,
+    books: &Books,
+) -> Option<Issue> {
     if !settlement.invoices || !options.is_invoice_due(ledger) {
         return None;
     }
-    let has = |kind, posted| books.documents.iter().any(|document| (document.kind, document.posted) == (kind, posted));
-    let lacks_invoice = (books.to_invoice - books.reversed).abs() > books.tolerance(ledger.order.minor_digits());
+    let has = |kind, posted| {
+        books
+            .documents
+            .iter()
+            .any(|document| (document.kind, document.posted) == (kind, posted))
+    };
+    let lacks_invoice =
+        (books.to_invoice - books.reversed).abs() > books.tolerance(ledger.order.minor_digits());
     let detail = if has(DocumentKind::Invoice, false) {
         "Its invoice is a draft that does not give the net sale, or that staff are working on. Correct and post it."
     } else if lacks_invoice && has(DocumentKind::Invoice, true) {
@@ -107,7 +142,10 @@ impl Progress {
     pub fn review(&self, issues: &mut IssueList, verdict: Verdict) {
         if let Progress::Done(issue) = self {
             let is_unexplained = matches!(verdict, Verdict::Agrees | Verdict::Accepted);
-            issues.set(IssueCode::InvoicingIncomplete, issue.as_deref().filter(|_| is_unexplained).cloned());
+            issues.set(
+                IssueCode::InvoicingIncomplete,
+                issue.as_deref().filter(|_| is_unexplained).cloned(),
+            );
         }
     }
 }
@@ -127,17 +165,34 @@ pub struct Compared<'a> {
 
 impl Compared<'_> {
     /// Queues a settlement, unless the last one was for the same figures.
-    pub fn settle(self, db: &mut Db, options: Bookkeeping, retention: Retention) -> Result<Progress, DbError> {
-        let Compared { tenant_id, order, ledger, comparison } = self;
+    pub fn settle(
+        self,
+        db: &mut Db,
+        options: Bookkeeping,
+        retention: Retention,
+    ) -> Result<Progress, DbError> {
+        let Compared {
+            tenant_id,
+            order,
+            ledger,
+            comparison,
+        } = self;
         let Some(books) = comparison.books.as_ref().filter(|_| !options.is_off()) else {
             return Ok(Progress::Done(None));
         };
         let Some(settlement) = plan(options, &self.history(db)?, ledger, comparison) else {
             return Ok(Progress::Done(None));
         };
-        let messages =
-            || outbox::table.filter(outbox::tenant_id.eq(tenant_id)).filter(outbox::order_id.eq(&order.order_id));
-        let has_failed = || outbox::kind.eq(KIND).and(outbox::state.eq(State::DeadLetter));
+        let messages = || {
+            outbox::table
+                .filter(outbox::tenant_id.eq(tenant_id))
+                .filter(outbox::order_id.eq(&order.order_id))
+        };
+        let has_failed = || {
+            outbox::kind
+                .eq(KIND)
+                .and(outbox::state.eq(State::DeadLetter))
+        };
         let open: i64 = on_db!(&mut *db, conn => messages()
             .filter(outbox::destination.eq_any(Destination::Erp.sharing()))
             .filter(outbox::state.eq_any(State::open()))
@@ -153,9 +208,12 @@ impl Compared<'_> {
             .select(outbox::payload)
             .first(conn)
             .optional())?;
-        let last = last.and_then(|payload| Content::read(&json::parse(payload.as_bytes()).ok()?).settlement);
+        let last = last
+            .and_then(|payload| Content::read(&json::parse(payload.as_bytes()).ok()?).settlement);
         if last.as_ref() == Some(&settlement) {
-            return Ok(Progress::Done(left_undone(options, &settlement, ledger, books).map(Box::new)));
+            return Ok(Progress::Done(
+                left_undone(options, &settlement, ledger, books).map(Box::new),
+            ));
         }
 
         let now = db.now()?;
@@ -163,10 +221,24 @@ impl Compared<'_> {
             .set(outbox::state.eq(State::Withdrawn))
             .returning(outbox::operation_id)
             .get_results(conn))?;
-        operation::update(db, tenant_id, &replaced, operation::Status::Succeeded, None, retention, now)?;
+        operation::update(
+            db,
+            tenant_id,
+            &replaced,
+            operation::Status::Succeeded,
+            None,
+            retention,
+            now,
+        )?;
         let operation_id = &lifecycle::new_operation_id();
         let trace_id = &uuid::Uuid::new_v4().simple().to_string();
-        let cause = Cause { tenant_id, operation_id, trace_id, now, has_erp: true };
+        let cause = Cause {
+            tenant_id,
+            operation_id,
+            trace_id,
+            now,
+            has_erp: true,
+        };
         if !enqueue_notice(db, cause, order, Notice::OrderSettled(&settlement))? {
             return Ok(Progress::Done(None));
         }
@@ -175,13 +247,17 @@ impl Compared<'_> {
     }
 
     fn history(self, db: &mut Db) -> Result<History, DbError> {
-        let Compared { tenant_id, order, .. } = self;
+        let Compared {
+            tenant_id, order, ..
+        } = self;
         let shipments = shipment::of_orders(db, tenant_id, &[&order.order_id])?;
         let payments = payment::of_order(db, tenant_id, &order.order_id)?;
         let first_payment = payments.iter().min_by_key(|payment| payment.created_at);
         // A replacement lists no goods, and nor does any parcel of an order without line ids.
-        let with_goods =
-            shipments.iter().zip(shipment::read(&shipments)?).filter(|(_, parcel)| !parcel.items.is_empty());
+        let with_goods = shipments
+            .iter()
+            .zip(shipment::read(&shipments)?)
+            .filter(|(_, parcel)| !parcel.items.is_empty());
         let first = shipments.iter().map(|row| row.created_at).min();
         let shipped_at = with_goods.map(|(row, _)| row.created_at).max().or(first);
         let recorded = |row: RefundRow| RecordedRefund {
@@ -193,8 +269,13 @@ impl Compared<'_> {
             at: row.created_at,
         };
         Ok(History {
-            began_at: shipped_at.or(first_payment.map(|payment| payment.created_at)).unwrap_or(order.created_at),
-            refunds: refund::of_order(db, tenant_id, &order.order_id)?.into_iter().map(recorded).collect(),
+            began_at: shipped_at
+                .or(first_payment.map(|payment| payment.created_at))
+                .unwrap_or(order.created_at),
+            refunds: refund::of_order(db, tenant_id, &order.order_id)?
+                .into_iter()
+                .map(recorded)
+                .collect(),
         })
     }
 }

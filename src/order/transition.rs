@@ -49,16 +49,38 @@ pub(crate) fn apply(
     retention: Retention,
     now: db::Timestamp,
 ) -> Result<(), DbError> {
-    let Some(Transition { tenant_id, destination, .. }) = transitions.first() else { return Ok(()) };
+    let Some(Transition {
+        tenant_id,
+        destination,
+        ..
+    }) = transitions.first()
+    else {
+        return Ok(());
+    };
     let mut succeeded = Vec::new();
     for transition in transitions {
-        let Transition { order, trace_id, .. } = *transition;
-        let mut context = Context { db: &mut *db, tenant_id, order, trace_id, retention, now };
+        let Transition {
+            order, trace_id, ..
+        } = *transition;
+        let mut context = Context {
+            db: &mut *db,
+            tenant_id,
+            order,
+            trace_id,
+            retention,
+            now,
+        };
         let operation_id = transition.operation_id.to_owned();
         let (status, error) = of_operation(transition.kind, transition.state);
         let continues = match transition.kind {
             Kind::Mail => {
-                mail::set_status(context.db, tenant_id, transition.message_id, of_mail(status), now)?;
+                mail::set_status(
+                    context.db,
+                    tenant_id,
+                    transition.message_id,
+                    of_mail(status),
+                    now,
+                )?;
                 false
             }
             Kind::Erp(message_type) => context.update_order(message_type, transition)?,
@@ -73,15 +95,30 @@ pub(crate) fn apply(
             context.update(&[operation_id], status, error)?;
         }
     }
-    operation::update(db, tenant_id, &succeeded, Status::Succeeded, None, retention, now)?;
-    let exported = transitions.iter().filter(|export| export.state == State::Delivered && export.kind.is_export());
-    let exported: Vec<_> = exported.map(|export| (export.order, export.erp_reference)).collect();
+    operation::update(
+        db,
+        tenant_id,
+        &succeeded,
+        Status::Succeeded,
+        None,
+        retention,
+        now,
+    )?;
+    let exported = transitions
+        .iter()
+        .filter(|export| export.state == State::Delivered && export.kind.is_export());
+    let exported: Vec<_> = exported
+        .map(|export| (export.order, export.erp_reference))
+        .collect();
     order::save_exported(db, tenant_id, &exported, now)?;
     // Each later message increments the order's version, so a first version has no followers.
-    let may_be_followed =
-        |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_export();
+    let may_be_followed = |transition: &&Transition<'_>| {
+        transition.order.version > FIRST_VERSION || !transition.kind.is_export()
+    };
     let followed = transitions.iter().filter(may_be_followed);
-    let order_ids: Vec<&OrderId> = followed.map(|transition| &transition.order.order_id).collect();
+    let order_ids: Vec<&OrderId> = followed
+        .map(|transition| &transition.order.order_id)
+        .collect();
     for destination in destination.sharing() {
         // A delivered order or payment also unblocks its refunds.
         ordering::make_next_due(db, tenant_id, destination, &order_ids, now)?;
@@ -114,9 +151,11 @@ fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
                 ) => Code::Abandoned,
                 // An ERP rejects a cancellation when it is too late.
                 Kind::Erp(MessageType::OrderCancelled) => Code::OrderNotCancellable,
-                Kind::Erp(MessageType::OrderCreated | MessageType::OrderReplaced | MessageType::OrderAmended) => {
-                    Code::RefusedByErp
-                }
+                Kind::Erp(
+                    MessageType::OrderCreated
+                    | MessageType::OrderReplaced
+                    | MessageType::OrderAmended,
+                ) => Code::RefusedByErp,
             }),
         ),
     }
@@ -145,12 +184,28 @@ struct Context<'a> {
 impl Context<'_> {
     /// Updates the order's status. A delivered export is left to [`apply`]. Returns
     /// whether the operation continues with another message.
-    fn update_order(&mut self, message_type: MessageType, transition: &Transition<'_>) -> Result<bool, DbError> {
-        use MessageType::{OrderAmended, OrderCancelled, OrderCreated, OrderReopened, OrderReplaced};
-        let Transition { state, operation_id, message_id, failure, .. } = *transition;
+    fn update_order(
+        &mut self,
+        message_type: MessageType,
+        transition: &Transition<'_>,
+    ) -> Result<bool, DbError> {
+        use MessageType::{
+            OrderAmended, OrderCancelled, OrderCreated, OrderReopened, OrderReplaced,
+        };
+        let Transition {
+            state,
+            operation_id,
+            message_id,
+            failure,
+            ..
+        } = *transition;
         match (message_type, state) {
-            (OrderCreated | OrderReplaced, State::Rejected) => self.reject_order(StateEvent::ExportRejected)?,
-            (OrderCreated | OrderReplaced, State::Abandoned) => self.reject_order(StateEvent::ExportAbandoned)?,
+            (OrderCreated | OrderReplaced, State::Rejected) => {
+                self.reject_order(StateEvent::ExportRejected)?
+            }
+            (OrderCreated | OrderReplaced, State::Abandoned) => {
+                self.reject_order(StateEvent::ExportAbandoned)?
+            }
             (OrderCancelled, State::Delivered | State::Withdrawn) => {
                 return self.complete_cancellation(Some(operation_id));
             }
@@ -167,7 +222,13 @@ impl Context<'_> {
             }
             (OrderAmended, State::Rejected) => {
                 let reason = failure.map(ToString::to_string).unwrap_or_default();
-                lifecycle::report_rejected_change(self.db, self.tenant_id, message_id, self.order, &reason)?;
+                lifecycle::report_rejected_change(
+                    self.db,
+                    self.tenant_id,
+                    message_id,
+                    self.order,
+                    &reason,
+                )?;
             }
             _ => {}
         }
@@ -176,7 +237,13 @@ impl Context<'_> {
         let may_stop = matches!(message_type, OrderReopened | OrderAmended)
             || (message_type.is_refund() && connectors::follows_ledger(self.db, self.tenant_id)?);
         if may_stop && state != State::Waiting {
-            order::change(self.db, self.tenant_id, self.order, &Change::default(), self.now)?;
+            order::change(
+                self.db,
+                self.tenant_id,
+                self.order,
+                &Change::default(),
+                self.now,
+            )?;
         }
         Ok(false)
     }
@@ -186,20 +253,43 @@ impl Context<'_> {
     fn complete_cancellation(&mut self, operation_id: Option<&str>) -> Result<bool, DbError> {
         self.change_state(StateEvent::CancelConfirmed)?;
         let must_notify_shop = self.order.state().cancelled_by() == Some(CancelledBy::Operator);
-        let Some(operation_id) = operation_id.filter(|_| must_notify_shop) else { return Ok(false) };
+        let Some(operation_id) = operation_id.filter(|_| must_notify_shop) else {
+            return Ok(false);
+        };
         let tenant_id = self.tenant_id;
         let trace_id = self.trace_id;
         let now = self.now;
-        let cause = outbox::Cause { tenant_id, operation_id, trace_id, now, has_erp: true };
+        let cause = outbox::Cause {
+            tenant_id,
+            operation_id,
+            trace_id,
+            now,
+            has_erp: true,
+        };
         lifecycle::announce_cancellation(self.db, cause, self.order)
     }
 
-    fn update(&mut self, operation_ids: &[String], status: Status, error: Option<Code>) -> Result<(), DbError> {
-        operation::update(self.db, self.tenant_id, operation_ids, status, error, self.retention, self.now)
+    fn update(
+        &mut self,
+        operation_ids: &[String],
+        status: Status,
+        error: Option<Code>,
+    ) -> Result<(), DbError> {
+        operation::update(
+            self.db,
+            self.tenant_id,
+            operation_ids,
+            status,
+            error,
+            self.retention,
+            self.now,
+        )
     }
 
     fn change_state(&mut self, event: StateEvent) -> Result<(), DbError> {
-        let Some(update) = Update::if_current(self.db, self.tenant_id, self.order, Event::State(event))? else {
+        let Some(update) =
+            Update::if_current(self.db, self.tenant_id, self.order, Event::State(event))?
+        else {
             return Ok(());
         };
         if update.has_message() {
@@ -212,7 +302,12 @@ impl Context<'_> {
                 now: self.now,
                 has_erp: true,
             };
-            lifecycle::begin_operation(self.db, cause, &self.order.order_id, &self.order.client_id)?;
+            lifecycle::begin_operation(
+                self.db,
+                cause,
+                &self.order.order_id,
+                &self.order.client_id,
+            )?;
             update.notify_erp(self.db, cause)?;
         }
         update.save(self.db, self.now)
@@ -224,9 +319,14 @@ impl Context<'_> {
     fn reject_order(&mut self, event: StateEvent) -> Result<(), DbError> {
         if self.order.status == order::Status::Cancelling {
             let rest = outbox::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;
-            let is_cancel = |(_, kind): &(String, String)| kind == MessageType::OrderCancelled.as_str();
+            let is_cancel =
+                |(_, kind): &(String, String)| kind == MessageType::OrderCancelled.as_str();
             let (cancels, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(is_cancel);
-            self.update(&operation_ids(others), Status::Failed, Some(Code::OrderWithdrawn))?;
+            self.update(
+                &operation_ids(others),
+                Status::Failed,
+                Some(Code::OrderWithdrawn),
+            )?;
             let cancels = operation_ids(cancels);
             if !self.complete_cancellation(cancels.last().map(String::as_str))? {
                 self.update(&cancels, Status::Succeeded, None)?;
@@ -234,15 +334,29 @@ impl Context<'_> {
             return Ok(());
         }
         if event == StateEvent::ExportAbandoned {
-            outbox::withdraw_refunds(self.db, self.tenant_id, &self.order.order_id, self.retention, self.now)?;
+            outbox::withdraw_refunds(
+                self.db,
+                self.tenant_id,
+                &self.order.order_id,
+                self.retention,
+                self.now,
+            )?;
         }
-        let held_back =
-            outbox::move_all(self.db, self.tenant_id, &self.order.order_id, State::Waiting, State::DeadLetter)?;
+        let held_back = outbox::move_all(
+            self.db,
+            self.tenant_id,
+            &self.order.order_id,
+            State::Waiting,
+            State::DeadLetter,
+        )?;
         self.update(&held_back, Status::Unresolved, None)?;
         self.change_state(event)
     }
 }
 
 fn operation_ids(operations: Vec<(String, String)>) -> Vec<String> {
-    operations.into_iter().map(|(operation_id, _)| operation_id).collect()
+    operations
+        .into_iter()
+        .map(|(operation_id, _)| operation_id)
+        .collect()
 }

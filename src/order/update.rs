@@ -32,7 +32,12 @@ impl<'a> Update<'a> {
     ///
     /// # Errors
     /// [`CommandError::Rejected`] with the API's error for the model's [`Rejection`].
-    pub fn new(db: &mut Db, tenant_id: &'a TenantId, row: &'a OrderRow, event: Event) -> Result<Self, CommandError> {
+    pub fn new(
+        db: &mut Db,
+        tenant_id: &'a TenantId,
+        row: &'a OrderRow,
+        event: Event,
+    ) -> Result<Self, CommandError> {
         let before = ledger::load(db, tenant_id, row)?;
         Update::of_ledger(db, tenant_id, row, before, event)
     }
@@ -46,8 +51,16 @@ impl<'a> Update<'a> {
         event: Event,
     ) -> Result<Self, CommandError> {
         let erp = connectors::capabilities(db, tenant_id)?;
-        let decision = decision::decide(&before, &event, erp).map_err(|rejection| problem(rejection, &event, row))?;
-        Ok(Update { tenant_id, row, before, event, decision, erp })
+        let decision = decision::decide(&before, &event, erp)
+            .map_err(|rejection| problem(rejection, &event, row))?;
+        Ok(Update {
+            tenant_id,
+            row,
+            before,
+            event,
+            decision,
+            erp,
+        })
     }
 
     /// Like [`Update::new`], for an outcome in the ERP. `None` if the order has moved on since.
@@ -91,24 +104,53 @@ impl<'a> Update<'a> {
     /// Queues the message to the ERP, and returns whether there is one. Exports and cancellations
     /// are left to their commands, which first withdraw what is still queued.
     pub fn notify_erp(&self, db: &mut Db, cause: Cause<'_>) -> Result<bool, DbError> {
-        let Decision { ledger, message: Some(message), releases_hold, .. } = &self.decision else { return Ok(false) };
+        let Decision {
+            ledger,
+            message: Some(message),
+            releases_hold,
+            ..
+        } = &self.decision
+        else {
+            return Ok(false);
+        };
         let order = &ledger.order;
         let notice = match (&self.event, message) {
-            (Event::Paid(payment_id, payment), _) => {
-                Notice::PaymentReceived { payment_id, payment, released_order: releases_hold.then_some(order) }
-            }
+            (Event::Paid(payment_id, payment), _) => Notice::PaymentReceived {
+                payment_id,
+                payment,
+                released_order: releases_hold.then_some(order),
+            },
             (Event::Refunded(refund_id, _), _) => {
-                let (refund, earlier) = ledger.refunds.split_last().expect("the event has added it");
-                Notice::RefundCreated(RefundNotice { refund_id, refund, earlier, order })
+                let (refund, earlier) =
+                    ledger.refunds.split_last().expect("the event has added it");
+                Notice::RefundCreated(RefundNotice {
+                    refund_id,
+                    refund,
+                    earlier,
+                    order,
+                })
             }
             (Event::RefundDeleted(refund_id), _) => {
-                let refund = self.before.refund(refund_id).expect("the event has removed it");
-                Notice::RefundWithdrawn(RefundNotice { refund_id, refund, earlier: &ledger.refunds, order })
+                let refund = self
+                    .before
+                    .refund(refund_id)
+                    .expect("the event has removed it");
+                Notice::RefundWithdrawn(RefundNotice {
+                    refund_id,
+                    refund,
+                    earlier: &ledger.refunds,
+                    order,
+                })
             }
-            (_, MessageType::OrderAmended) => {
-                Notice::OrderAmended { order, previous: &self.before.order, releases_hold: *releases_hold }
-            }
-            (_, MessageType::OrderReopened) => Notice::OrderReopened { order, held: ledger.awaits_payment },
+            (_, MessageType::OrderAmended) => Notice::OrderAmended {
+                order,
+                previous: &self.before.order,
+                releases_hold: *releases_hold,
+            },
+            (_, MessageType::OrderReopened) => Notice::OrderReopened {
+                order,
+                held: ledger.awaits_payment,
+            },
             (_, other) => return Err(DbError::Bug(format!("{other} is queued by its command"))),
         };
         outbox::enqueue_notice(db, cause, self.row, notice)
@@ -143,27 +185,42 @@ pub fn review(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(), D
     let erp = connectors::capabilities(db, tenant_id)?;
     let now = db.now()?;
     order_check::invalidate(db, tenant_id, &row.order_id, now)?;
-    of_erp::update(db, tenant_id, row, |issues| decision::review(issues, &ledger, erp))
+    of_erp::update(db, tenant_id, row, |issues| {
+        decision::review(issues, &ledger, erp)
+    })
 }
 
 fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {
     let currency = &row.currency;
     let (code, detail) = match rejection {
         Rejection::WrongState(state) => wrong_state(state, event),
-        Rejection::CurrencyMismatch(other) => {
-            (Code::CurrencyMismatch, format!("The order's money is in {currency}, not in {other}."))
-        }
-        Rejection::Overpayment(unpaid) => {
-            (Code::Overpayment, format!("Only {} {currency} of the order's total is unpaid.", unpaid.normalize()))
-        }
-        Rejection::RefundTooHigh(rest) => {
-            (Code::RefundTooHigh, format!("Only {} {currency} can still be refunded.", rest.normalize()))
-        }
+        Rejection::CurrencyMismatch(other) => (
+            Code::CurrencyMismatch,
+            format!("The order's money is in {currency}, not in {other}."),
+        ),
+        Rejection::Overpayment(unpaid) => (
+            Code::Overpayment,
+            format!(
+                "Only {} {currency} of the order's total is unpaid.",
+                unpaid.normalize()
+            ),
+        ),
+        Rejection::RefundTooHigh(rest) => (
+            Code::RefundTooHigh,
+            format!(
+                "Only {} {currency} can still be refunded.",
+                rest.normalize()
+            ),
+        ),
 
-        Rejection::UnknownRefund => (Code::OrderClosed, "The order has no such refund.".to_owned()),
-        Rejection::AlreadyShipped => {
-            (Code::OrderNotReplaceable, "The order has already shipped, in part or in full.".to_owned())
-        }
+        Rejection::UnknownRefund => (
+            Code::OrderClosed,
+            "The order has no such refund.".to_owned(),
+        ),
+        Rejection::AlreadyShipped => (
+            Code::OrderNotReplaceable,
+            "The order has already shipped, in part or in full.".to_owned(),
+        ),
     };
     Problem::about_order(code, detail, &row.order_id)
 }
@@ -171,7 +228,8 @@ fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {
 fn wrong_state(state: OrderState, event: &Event) -> (Code, String) {
     use StateEvent::{CancelRequested, CancelledInErp, Withdrawn};
     let status = Status::from(state);
-    let abandoned = "An operator has already abandoned the order, and the ERP does not have it.".to_owned();
+    let abandoned =
+        "An operator has already abandoned the order, and the ERP does not have it.".to_owned();
     match event {
         Event::Replaced(_) | Event::Amended(_) if state == OrderState::Abandoned => {
             (Code::OrderNotReplaceable, abandoned)
@@ -180,12 +238,21 @@ fn wrong_state(state: OrderState, event: &Event) -> (Code, String) {
             Code::OrderNotReplaceable,
             format!("The order is {status}; only accepted and rejected orders can be replaced."),
         ),
-        Event::Amended(_) => (Code::OrderNotReplaceable, "Only an order that the ERP has can be amended.".to_owned()),
+        Event::Amended(_) => (
+            Code::OrderNotReplaceable,
+            "Only an order that the ERP has can be amended.".to_owned(),
+        ),
         Event::State(Withdrawn(_) | CancelRequested(_) | CancelledInErp) => match state {
             OrderState::Abandoned => (Code::OrderNotCancellable, abandoned),
-            _ => (Code::OrderAlreadyCancelled, format!("The order is already {status}.")),
+            _ => (
+                Code::OrderAlreadyCancelled,
+                format!("The order is already {status}."),
+            ),
         },
-        Event::Paid(..) => (Code::OrderClosed, format!("The order is {status}; it accepts no payments.")),
+        Event::Paid(..) => (
+            Code::OrderClosed,
+            format!("The order is {status}; it accepts no payments."),
+        ),
         _ => (Code::OrderClosed, format!("The order is {status}.")),
     }
 }

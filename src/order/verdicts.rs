@@ -33,19 +33,34 @@ crate::token_enum! {
 
 /// Whether a tenant's orders are being compared with its ERP.
 pub fn checking(db: &mut Db, tenant_id: &TenantId) -> Result<Checking, DbError> {
-    let Some(erp) = connection::find(db, tenant_id, Destination::Erp)?.filter(connectors::reports_books) else {
+    let Some(erp) =
+        connection::find(db, tenant_id, Destination::Erp)?.filter(connectors::reports_books)
+    else {
         return Ok(Checking::Unsupported);
     };
     let is_behind = erp.polled_until.unwrap_or(erp.updated_at) + MAX_LAG < db.now()?;
     let is_interrupted = is_behind || erp.poll_error.is_some() || erp.paused_at.is_some();
-    Ok(if is_interrupted { Checking::Interrupted } else { Checking::Running })
+    Ok(if is_interrupted {
+        Checking::Interrupted
+    } else {
+        Checking::Running
+    })
 }
 
 /// The last check of an order, and whether checks go on.
-pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<(Check, Checking), DbError> {
+pub fn of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<(Check, Checking), DbError> {
     let checking = checking(db, tenant_id)?;
     let check = if checking == Checking::Unsupported {
-        Check { verdict: Verdict::NotChecked, comparison: None, checked_at: None, due_at: None }
+        Check {
+            verdict: Verdict::NotChecked,
+            comparison: None,
+            checked_at: None,
+            due_at: None,
+        }
     } else {
         order_check::of_order(db, tenant_id, order_id)?
     };
@@ -87,7 +102,10 @@ pub fn list(
         }
         Unprepared(rows.order((order_checks::ordered_at.desc(), order_checks::order_id.desc())).limit(limit)).load(conn)
     })?;
-    Ok(found.into_iter().map(|(created_at, id)| Cursor { created_at, id }).collect())
+    Ok(found
+        .into_iter()
+        .map(|(created_at, id)| Cursor { created_at, id })
+        .collect())
 }
 
 /// How many orders have each verdict. A difference counts at any age, other orders while they are
@@ -121,10 +139,15 @@ impl Counts {
 pub fn counts(db: &mut Db, tenant_id: &TenantId) -> Result<Counts, DbError> {
     db.snapshot(|db| {
         let since = db.now()? - RECENT;
-        let recent = orders::table.filter(orders::tenant_id.eq(tenant_id)).filter(orders::created_at.ge(since));
+        let recent = orders::table
+            .filter(orders::tenant_id.eq(tenant_id))
+            .filter(orders::created_at.ge(since));
         let recent: i64 = on_db!(&mut *db, conn => Unprepared(recent.count()).get_result(conn))?;
         if checking(db, tenant_id)? == Checking::Unsupported {
-            return Ok(Counts { not_checked: recent, ..Counts::default() });
+            return Ok(Counts {
+                not_checked: recent,
+                ..Counts::default()
+            });
         }
         let mut count = |verdict, since| count(db, tenant_id, verdict, since);
         let agrees = count(Verdict::Agrees, Some(since))?;
@@ -138,7 +161,12 @@ pub fn counts(db: &mut Db, tenant_id: &TenantId) -> Result<Counts, DbError> {
     })
 }
 
-fn count(db: &mut Db, tenant_id: &TenantId, verdict: Verdict, since: Option<Timestamp>) -> Result<i64, DbError> {
+fn count(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    verdict: Verdict,
+    since: Option<Timestamp>,
+) -> Result<i64, DbError> {
     Ok(on_db!(db, conn => Unprepared(order_checks::table
         .filter(order_checks::tenant_id.eq(tenant_id))
         .filter(order_checks::verdict.eq(verdict))
@@ -149,14 +177,20 @@ fn count(db: &mut Db, tenant_id: &TenantId, verdict: Verdict, since: Option<Time
 
 /// How many orders have an open difference.
 pub fn count_differing(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
-    if checking(db, tenant_id)? == Checking::Unsupported { Ok(0) } else { count(db, tenant_id, Verdict::Differs, None) }
+    if checking(db, tenant_id)? == Checking::Unsupported {
+        Ok(0)
+    } else {
+        count(db, tenant_id, Verdict::Differs, None)
+    }
 }
 
 /// Whether older orders in the ERP still queue for their first check, as they do after an upgrade.
 /// An interrupted pass does not count, because it may never end.
 pub fn is_in_first_pass(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let now = db.now()?;
-    let is_its_order = orders::tenant_id.eq(order_checks::tenant_id).and(orders::order_id.eq(order_checks::order_id));
+    let is_its_order = orders::tenant_id
+        .eq(order_checks::tenant_id)
+        .and(orders::order_id.eq(order_checks::order_id));
     let waiting: Vec<OrderId> = on_db!(&mut *db, conn => Unprepared(order_checks::table
         .inner_join(orders::table.on(is_its_order))
         .filter(order_checks::tenant_id.eq(tenant_id))

@@ -62,12 +62,22 @@ impl Ending {
             Err(Failure::Unmapped { missing, .. }) => Some(missing.to_string()),
             _ => None,
         };
-        Ending { outcome: Outcome::of(result), code, detail, unmapped }
+        Ending {
+            outcome: Outcome::of(result),
+            code,
+            detail,
+            unmapped,
+        }
     }
 }
 
 /// Inserts an attempt for each message. The caller has already incremented `outbox.attempts`.
-pub(crate) fn begin(db: &mut Db, tenant_id: &TenantId, message_ids: &[String], now: Timestamp) -> Result<(), DbError> {
+pub(crate) fn begin(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    message_ids: &[String],
+    now: Timestamp,
+) -> Result<(), DbError> {
     let now = now.into_sql::<sql_types::Timestamp>();
     on_db!(db, conn => Unprepared(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -93,7 +103,9 @@ pub(crate) fn end(
     ending: &Ending,
     now: Timestamp,
 ) -> Result<(), DbError> {
-    let (Some(first), Some(last)) = (message_ids.iter().min(), message_ids.iter().max()) else { return Ok(()) };
+    let (Some(first), Some(last)) = (message_ids.iter().min(), message_ids.iter().max()) else {
+        return Ok(());
+    };
     on_db!(db, conn => diesel::update(attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))
         // Without the range, PostgreSQL scans all attempts of a tenant that has no statistics yet.
@@ -121,7 +133,9 @@ pub(crate) fn correct(db: &mut Db, leased: &Leased, ending: &Ending) -> Result<(
 
 /// When a lookup first found nothing since the message's outcome became unknown.
 pub(crate) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<Timestamp>, DbError> {
-    let Some(unknown_since) = leased.unknown_since else { return Ok(None) };
+    let Some(unknown_since) = leased.unknown_since else {
+        return Ok(None);
+    };
     // The end of the attempt counts, because the lookup may have hung in a frozen ERP.
     let times: Vec<Option<Timestamp>> = on_db!(db, conn => attempts::table
         .filter(attempts::tenant_id.eq(&leased.tenant_id))
@@ -129,7 +143,11 @@ pub(crate) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<Tim
         .filter(attempts::code.eq(AttemptCode::NotFound))
         .select(attempts::ended_at)
         .load(conn))?;
-    Ok(times.into_iter().flatten().filter(|at| (unknown_since..=leased.leased_at).contains(at)).min())
+    Ok(times
+        .into_iter()
+        .flatten()
+        .filter(|at| (unknown_since..=leased.leased_at).contains(at))
+        .min())
 }
 
 /// Deletes a message's oldest attempts. A misconfigured connection is retried without limit, and
@@ -146,9 +164,16 @@ pub(crate) fn prune(db: &mut Db, leased: &Leased) -> Result<(), DbError> {
 }
 
 /// The latest attempts of these messages, oldest first: up to 100 per message, and 500 in total.
-pub fn of_messages(db: &mut Db, tenant_id: &TenantId, message_ids: &[String]) -> Result<Vec<Attempt>, DbError> {
-    let per_message = (MAX_LISTED / i32::try_from(message_ids.len().max(1)).unwrap_or(i32::MAX)).clamp(1, KEPT);
-    let its_message = outbox::tenant_id.eq(attempts::tenant_id).and(outbox::message_id.eq(attempts::message_id));
+pub fn of_messages(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    message_ids: &[String],
+) -> Result<Vec<Attempt>, DbError> {
+    let per_message =
+        (MAX_LISTED / i32::try_from(message_ids.len().max(1)).unwrap_or(i32::MAX)).clamp(1, KEPT);
+    let its_message = outbox::tenant_id
+        .eq(attempts::tenant_id)
+        .and(outbox::message_id.eq(attempts::message_id));
     let rows = on_db!(db, conn => attempts::table
         .inner_join(outbox::table.on(its_message))
         .filter(outbox::message_id.eq_any(message_ids))

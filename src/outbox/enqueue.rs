@@ -40,19 +40,47 @@ pub struct Cause<'a> {
 /// The cause of the messages that this command writes.
 #[must_use]
 pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
-    let RequestContext { tenant_id, operation_id, trace_id, .. } = tx.request;
-    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
+    let RequestContext {
+        tenant_id,
+        operation_id,
+        trace_id,
+        ..
+    } = tx.request;
+    Cause {
+        tenant_id,
+        operation_id,
+        trace_id,
+        now: tx.now,
+        has_erp: tx.has_erp,
+    }
 }
 
 /// Enqueues a message to the ERP behind the order's earlier ones. Returns `false` and writes
 /// nothing if no ERP gets this order.
-pub fn enqueue_notice(db: &mut Db, cause: Cause<'_>, order: &OrderRow, notice: Notice<'_>) -> Result<bool, DbError> {
+pub fn enqueue_notice(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    notice: Notice<'_>,
+) -> Result<bool, DbError> {
     // A reopening is queued only for a sale that may exist.
-    let is_wanted = matches!(notice, Notice::OrderReopened { .. }) || goes_to_erp(db, cause, order)?;
+    let is_wanted =
+        matches!(notice, Notice::OrderReopened { .. }) || goes_to_erp(db, cause, order)?;
     if is_wanted {
         let message_type = notice.message_type();
-        let to = if message_type.is_accounting() { Destination::Refunds } else { Destination::Erp };
-        append(db, cause, Kind::Erp(message_type), to, Subject::next_of(order), &notice.fields())?;
+        let to = if message_type.is_accounting() {
+            Destination::Refunds
+        } else {
+            Destination::Erp
+        };
+        append(
+            db,
+            cause,
+            Kind::Erp(message_type),
+            to,
+            Subject::next_of(order),
+            &notice.fields(),
+        )?;
     }
     Ok(is_wanted)
 }
@@ -65,8 +93,12 @@ fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, 
         _ if !cause.has_erp => Ok(false),
         OrderState::Accepted => has_open_export(db, cause.tenant_id, &order.order_id),
         // The row of an order that this transaction reopens still says that it is cancelled.
-        OrderState::Cancelled(_) if has_open_export(db, cause.tenant_id, &order.order_id)? => Ok(true),
-        OrderState::Cancelled(_) | OrderState::Abandoned => was_exported(db, cause.tenant_id, order),
+        OrderState::Cancelled(_) if has_open_export(db, cause.tenant_id, &order.order_id)? => {
+            Ok(true)
+        }
+        OrderState::Cancelled(_) | OrderState::Abandoned => {
+            was_exported(db, cause.tenant_id, order)
+        }
         _ => Ok(true),
     }
 }
@@ -88,7 +120,11 @@ fn was_exported(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<b
 }
 
 /// Whether an export of the order is waiting, in flight, or a dead letter.
-pub fn has_open_export(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<bool, DbError> {
+pub fn has_open_export(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<bool, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -101,8 +137,20 @@ pub fn has_open_export(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) ->
 }
 
 /// Enqueues a mail to the order's customer behind the earlier ones. Returns the message id.
-pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: Json) -> Result<String, DbError> {
-    append(db, cause, Kind::Mail, Destination::Mail, Subject::next_of(order), &[("mail", mail)])
+pub fn enqueue_mail(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    mail: Json,
+) -> Result<String, DbError> {
+    append(
+        db,
+        cause,
+        Kind::Mail,
+        Destination::Mail,
+        Subject::next_of(order),
+        &[("mail", mail)],
+    )
 }
 
 /// Enqueues a notification to the shop that sold the order.
@@ -141,7 +189,11 @@ pub fn enqueue_order(
         cause,
         Kind::Erp(message_type),
         Destination::Erp,
-        Subject { order_id, reference: &reference, position: FIRST_VERSION },
+        Subject {
+            order_id,
+            reference: &reference,
+            position: FIRST_VERSION,
+        },
         &connectors::message::export(order),
     )?;
     Ok(true)
@@ -178,7 +230,11 @@ struct Subject<'a> {
 impl Subject<'_> {
     /// For a message that follows the order's earlier ones.
     fn next_of(order: &OrderRow) -> Subject<'_> {
-        Subject { order_id: &order.order_id, reference: &order.reference, position: order.version + 1 }
+        Subject {
+            order_id: &order.order_id,
+            reference: &order.reference,
+            position: order.version + 1,
+        }
     }
 }
 
@@ -192,7 +248,11 @@ fn append(
     subject: Subject<'_>,
     content: &[(&str, Json)],
 ) -> Result<String, DbError> {
-    let Subject { order_id, reference, position } = subject;
+    let Subject {
+        order_id,
+        reference,
+        position,
+    } = subject;
     let message_id = new_message_id();
     let row = NewMessage {
         tenant_id: cause.tenant_id.clone(),
@@ -230,8 +290,9 @@ pub fn payload(
 ) -> String {
     let [kind, reference, order_id] = [kind.as_str(), reference, order_id].map(Json::from);
     let occurred_at = db::rfc3339(occurred_at);
-    let mut text =
-        format!(r#"{{"type":{kind},"reference":{reference},"orderId":{order_id},"occurredAt":"{occurred_at}""#);
+    let mut text = format!(
+        r#"{{"type":{kind},"reference":{reference},"orderId":{order_id},"occurredAt":"{occurred_at}""#
+    );
     for (name, value) in content {
         write!(text, r#","{name}":{value}"#).expect("writing to a String cannot fail");
     }
@@ -241,7 +302,11 @@ pub fn payload(
 /// Withdraws the export of an order that the ERP certainly does not have, and returns its operation
 /// id. Returns `None` if there is no open export, or the ERP may have it. The order's row must be
 /// locked.
-pub fn withdraw_export(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<String>, DbError> {
+pub fn withdraw_export(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<String>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let exports = Kind::exports();
     // A relay may be leasing this row at the same moment. Whichever updates it first wins.
@@ -259,7 +324,11 @@ pub fn withdraw_export(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) ->
 
 /// Withdraws the remaining ERP messages of an order that the ERP will never get. Returns the
 /// operation id and the kind of each. The order's row must be locked.
-pub fn withdraw_rest(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<(String, String)>, DbError> {
+pub fn withdraw_rest(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<(String, String)>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let rows = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -289,7 +358,15 @@ pub fn withdraw_refunds(
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
         .get_results(conn))?;
-    operation::update(db, tenant_id, &operation_ids, operation::Status::Succeeded, None, retention, now)
+    operation::update(
+        db,
+        tenant_id,
+        &operation_ids,
+        operation::Status::Succeeded,
+        None,
+        retention,
+        now,
+    )
 }
 
 /// Moves an order's ERP messages from one state to another, and returns their operation ids. They
@@ -314,7 +391,11 @@ pub fn move_all(
 }
 
 /// The number of waiting messages in a queue.
-pub fn waiting(db: &mut Db, tenant_id: &TenantId, destination: Destination) -> Result<i64, DbError> {
+pub fn waiting(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<i64, DbError> {
     let waiting = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::destination.eq(destination))
@@ -325,7 +406,11 @@ pub fn waiting(db: &mut Db, tenant_id: &TenantId, destination: Destination) -> R
 }
 
 /// The number of messages that wait for a connection or are in flight.
-pub fn count_pending(db: &mut Db, tenant_id: &TenantId, destination: Destination) -> Result<i64, DbError> {
+pub fn count_pending(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<i64, DbError> {
     let count = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::destination.eq_any(destination.sharing()))
@@ -377,7 +462,13 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
 /// Enqueues a copy of a finished message for another operation. The copy starts with an unknown
 /// outcome, so it is looked up before it is sent. The order's row must be locked.
 pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbError> {
-    let (kind, destination, order_id, position, payload): (Kind, Destination, OrderId, i64, String) = on_db!(&mut *db, conn => outbox::table
+    let (kind, destination, order_id, position, payload): (
+        Kind,
+        Destination,
+        OrderId,
+        i64,
+        String,
+    ) = on_db!(&mut *db, conn => outbox::table
         .find((cause.tenant_id, message_id))
         .select((outbox::kind, outbox::destination, outbox::order_id, outbox::position, outbox::payload))
         .first(conn))?;
@@ -402,7 +493,11 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
 
 /// Deletes the messages of expired operations, because a reused key gets the same operation id. A
 /// message that is still open is detached instead, so that it cannot be lost.
-pub fn delete_expired(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<(), DbError> {
+pub fn delete_expired(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_ids: &[String],
+) -> Result<(), DbError> {
     let open = State::open();
     on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))

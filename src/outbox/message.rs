@@ -77,7 +77,12 @@ impl Kind {
             .iter()
             .copied()
             .map(Kind::Erp)
-            .chain([Kind::Mail, Kind::Shipped, Kind::Fulfilled, Kind::CancelledAtErp])
+            .chain([
+                Kind::Mail,
+                Kind::Shipped,
+                Kind::Fulfilled,
+                Kind::CancelledAtErp,
+            ])
             .collect()
     }
 
@@ -93,7 +98,10 @@ impl Kind {
     /// The kinds that export a whole order.
     #[must_use]
     pub fn exports() -> Vec<Kind> {
-        Kind::known().into_iter().filter(|kind| kind.is_export()).collect()
+        Kind::known()
+            .into_iter()
+            .filter(|kind| kind.is_export())
+            .collect()
     }
 
     /// Its name in the database, in metrics, and in the payload's `type` field.
@@ -138,7 +146,10 @@ impl fmt::Display for Queue {
 
 /// A leased message, with everything that an attempt needs. All times are database times.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one thing"
+)]
 pub struct Leased {
     /// The tenant whose connection delivers the message.
     pub tenant_id: TenantId,
@@ -200,7 +211,9 @@ impl Leased {
     /// The time after which no earlier request is expected to arrive. Without an unknown outcome,
     /// only a restore can have hidden such a request.
     pub(crate) fn settled_at(&self, window: Duration) -> Option<Timestamp> {
-        let Some(unknown_since) = self.unknown_since else { return self.restored_at };
+        let Some(unknown_since) = self.unknown_since else {
+            return self.restored_at;
+        };
         Some(self.settle_window_end(self.not_found_since.unwrap_or(unknown_since), window))
     }
 

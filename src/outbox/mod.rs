@@ -9,13 +9,14 @@ mod message;
 pub(crate) mod ordering;
 
 pub use enqueue::{
-    Backlog, Cause, backlog, cause, count_pending, delete_expired, enqueue_mail, enqueue_notice, enqueue_order,
-    enqueue_shop_notification, has_open_export, move_all, oldest_pending, payload, repeat, waiting, withdraw_export,
-    withdraw_refunds, withdraw_rest,
+    Backlog, Cause, backlog, cause, count_pending, delete_expired, enqueue_mail, enqueue_notice,
+    enqueue_order, enqueue_shop_notification, has_open_export, move_all, oldest_pending, payload,
+    repeat, waiting, withdraw_export, withdraw_refunds, withdraw_rest,
 };
 pub(crate) use message::PENDING;
 pub use message::{Kind, Leased, Queue, State};
 pub use ordering::{bytes_of_refunds, count_of_order, make_next_due};
 
 /// The error detail for replacing an order whose export is in flight or has an unknown outcome.
-pub const MAY_BE_EXPORTED: &str = "The ERP may have this order already; cancel it and send a new one.";
+pub const MAY_BE_EXPORTED: &str =
+    "The ERP may have this order already; cancel it and send a new one.";

@@ -39,7 +39,8 @@ impl OpenMessage {
     /// A rejected payment or refund needs an operator, but blocks nothing: the ERP certainly does
     /// not have it.
     fn is_rejected_money(&self) -> bool {
-        MessageType::from_text(&self.kind).is_some_and(|kind| kind == MessageType::PaymentReceived || kind.is_refund())
+        MessageType::from_text(&self.kind)
+            .is_some_and(|kind| kind == MessageType::PaymentReceived || kind.is_refund())
             && (self.state, self.last_outcome) == (State::DeadLetter, Some(Outcome::Rejected))
     }
 }
@@ -55,7 +56,9 @@ pub(crate) fn next(
     if destination == Destination::Refunds && !open.is_empty() {
         let active = active_orders(db, tenant_id, order_ids)?;
         let busy = busy_orders(db, tenant_id, order_ids)?;
-        open.retain(|message| active.contains(&message.order_id) && !busy.contains(&message.order_id));
+        open.retain(|message| {
+            active.contains(&message.order_id) && !busy.contains(&message.order_id)
+        });
     }
     let cancels_pass = by_order(&open).any(|order| cancel_behind_payments(order).is_some())
         && cancel_may_overtake_payment(db, tenant_id)?;
@@ -64,7 +67,9 @@ pub(crate) fn next(
 }
 
 fn cancel_may_overtake_payment(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
-    let Some(connection) = connection::find(db, tenant_id, Destination::Erp)? else { return Ok(false) };
+    let Some(connection) = connection::find(db, tenant_id, Destination::Erp)? else {
+        return Ok(false);
+    };
     Ok(connectors::drivers()
         .iter()
         .any(|driver| driver.name() == connection.kind && driver.cancel_may_overtake_payment()))
@@ -102,10 +107,17 @@ fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
 
 /// The orders whose export or payment is still open. An ERP may reject a refund of money that it
 /// has not received. A payment that needs an operator does not block a refund.
-fn busy_orders(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<Vec<OrderId>, DbError> {
+fn busy_orders(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_ids: &[&OrderId],
+) -> Result<Vec<OrderId>, DbError> {
     let open = open_messages(db, tenant_id, Destination::Erp, order_ids)?;
     let first = by_order(&open).filter_map(<[OpenMessage]>::first);
-    Ok(first.filter(|first| !is_parked_payment(first)).map(|first| first.order_id.clone()).collect())
+    Ok(first
+        .filter(|first| !is_parked_payment(first))
+        .map(|first| first.order_id.clone())
+        .collect())
 }
 
 fn is_parked_payment(message: &OpenMessage) -> bool {
@@ -113,7 +125,11 @@ fn is_parked_payment(message: &OpenMessage) -> bool {
 }
 
 /// The orders that are neither rejected nor being cancelled. Refunds of the others wait.
-fn active_orders(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<Vec<OrderId>, DbError> {
+fn active_orders(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_ids: &[&OrderId],
+) -> Result<Vec<OrderId>, DbError> {
     let found = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(order_ids))
@@ -169,23 +185,43 @@ pub fn make_next_due(
 /// must not let goods ship: by an amendment or a cancellation if the first payment needs an
 /// operator, and with `cancels_pass` by a cancellation at any time.
 fn deliverable(order: &[OpenMessage], cancels_pass: bool) -> impl Iterator<Item = &OpenMessage> {
-    let cancel = cancel_behind_payments(order).filter(|_| cancels_pass || order.first().is_some_and(is_parked_payment));
-    let leased = order.iter().filter(|message| message.state == State::Leased);
-    let amendment =
-        order.iter().find(|message| message.kind != MessageType::PaymentReceived.as_str()).filter(|message| {
-            message.kind == MessageType::OrderAmended.as_str() && order.first().is_some_and(is_parked_payment)
+    let cancel = cancel_behind_payments(order)
+        .filter(|_| cancels_pass || order.first().is_some_and(is_parked_payment));
+    let leased = order
+        .iter()
+        .filter(|message| message.state == State::Leased);
+    let amendment = order
+        .iter()
+        .find(|message| message.kind != MessageType::PaymentReceived.as_str())
+        .filter(|message| {
+            message.kind == MessageType::OrderAmended.as_str()
+                && order.first().is_some_and(is_parked_payment)
         });
-    order.first().into_iter().chain(cancel).chain(amendment).chain(leased)
+    order
+        .first()
+        .into_iter()
+        .chain(cancel)
+        .chain(amendment)
+        .chain(leased)
 }
 
 /// The order's cancellation, if only payments precede it.
 fn cancel_behind_payments(order: &[OpenMessage]) -> Option<&OpenMessage> {
-    let payments = order.iter().take_while(|message| message.kind == MessageType::PaymentReceived.as_str()).count();
-    order.get(payments).filter(|message| payments > 0 && message.kind == MessageType::OrderCancelled.as_str())
+    let payments = order
+        .iter()
+        .take_while(|message| message.kind == MessageType::PaymentReceived.as_str())
+        .count();
+    order
+        .get(payments)
+        .filter(|message| payments > 0 && message.kind == MessageType::OrderCancelled.as_str())
 }
 
 /// The total payload size of an order's refund messages, in bytes.
-pub fn bytes_of_refunds(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<i64, DbError> {
+pub fn bytes_of_refunds(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<i64, DbError> {
     let sizes = outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -195,7 +231,13 @@ pub fn bytes_of_refunds(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -
 }
 
 /// How many messages an order has, in any state.
-pub fn count_of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<i64, DbError> {
-    let messages = outbox::table.filter(outbox::tenant_id.eq(tenant_id)).filter(outbox::order_id.eq(order_id));
+pub fn count_of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<i64, DbError> {
+    let messages = outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::order_id.eq(order_id));
     Ok(on_db!(db, conn => Unprepared(messages.count()).get_result(conn))?)
 }

@@ -30,8 +30,14 @@ pub const SCOPES: &[(&str, &str)] = &[
     ("stock:write", "set stock, reserve and release"),
     ("messages:read", "read messages to customers"),
     ("messages:write", "send messages to customers"),
-    ("operations:read", "read the operations of every client of the tenant"),
-    ("operations:manage", "retry and resolve operations; at the desk, also map products and pause connections"),
+    (
+        "operations:read",
+        "read the operations of every client of the tenant",
+    ),
+    (
+        "operations:manage",
+        "retry and resolve operations; at the desk, also map products and pause connections",
+    ),
 ];
 
 /// The prefix of every key, so that readers and secret scanners recognise one.
@@ -62,15 +68,30 @@ struct KeyRow {
 impl Principal {
     /// Builds a principal from a row of `api_keys`.
     fn from_row(row: KeyRow) -> Principal {
-        let KeyRow { key_hash, tenant_id, client_id, scopes } = row;
-        Principal { tenant_id, client_id, key_hash, scopes: scopes.split(',').map(str::to_owned).collect() }
+        let KeyRow {
+            key_hash,
+            tenant_id,
+            client_id,
+            scopes,
+        } = row;
+        Principal {
+            tenant_id,
+            client_id,
+            key_hash,
+            scopes: scopes.split(',').map(str::to_owned).collect(),
+        }
     }
 
     #[cfg(test)]
     pub(crate) fn for_test(tenant_id: &str, client_id: &str) -> Principal {
         let tenant_id = TenantId::from(tenant_id);
         let client_id = client_id.to_owned();
-        Principal { tenant_id, client_id, key_hash: String::new(), scopes: Vec::new() }
+        Principal {
+            tenant_id,
+            client_id,
+            key_hash: String::new(),
+            scopes: Vec::new(),
+        }
     }
 
     /// Whether the key has `scope`.
@@ -81,7 +102,11 @@ impl Principal {
 
     /// Fails with 403 `Forbidden` unless the key has `scope`.
     pub fn require(&self, scope: &str) -> Result<(), Problem> {
-        if self.has_scope(scope) { Ok(()) } else { Err(missing_scope(scope)) }
+        if self.has_scope(scope) {
+            Ok(())
+        } else {
+            Err(missing_scope(scope))
+        }
     }
 }
 
@@ -95,7 +120,9 @@ pub enum KeyError {
     #[error("a key needs at least one scope; valid scopes: {known}", known = scope_names())]
     NoScope,
     /// The tenant id or client id is invalid.
-    #[error("invalid id '{0}': use 1 to 64 letters, digits, '.', '_' or '-', starting with a letter or digit")]
+    #[error(
+        "invalid id '{0}': use 1 to 64 letters, digits, '.', '_' or '-', starting with a letter or digit"
+    )]
     InvalidId(String),
     /// The key does not exist, or is already revoked or expired.
     #[error("no valid key has the id '{0}'; see 'key list'")]
@@ -106,11 +133,20 @@ pub enum KeyError {
 }
 
 fn scope_names() -> String {
-    SCOPES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
+    SCOPES
+        .iter()
+        .map(|(name, _)| *name)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Issues a key that never expires. See [`issue_for`].
-pub fn issue(db: &mut Db, tenant_id: &TenantId, client_id: &str, scopes: &[&str]) -> Result<String, KeyError> {
+pub fn issue(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    client_id: &str,
+    scopes: &[&str],
+) -> Result<String, KeyError> {
     issue_for(db, tenant_id, client_id, scopes, None)
 }
 
@@ -132,7 +168,10 @@ pub fn issue_for(
             return Err(KeyError::InvalidId(id.to_owned()));
         }
     }
-    if let Some(unknown) = scopes.iter().find(|scope| !SCOPES.iter().any(|(name, _)| name == *scope)) {
+    if let Some(unknown) = scopes
+        .iter()
+        .find(|scope| !SCOPES.iter().any(|(name, _)| name == *scope))
+    {
         return Err(KeyError::UnknownScope((*unknown).to_owned()));
     }
     if scopes.is_empty() {
@@ -140,7 +179,9 @@ pub fn issue_for(
     }
     let key = format!("{PREFIX}{}", secret()?);
     let key_hash = hash(&key);
-    let ends_at = lifetime.map(|lifetime| Ok::<_, DbError>(db.now()? + lifetime)).transpose()?;
+    let ends_at = lifetime
+        .map(|lifetime| Ok::<_, DbError>(db.now()? + lifetime))
+        .transpose()?;
     store(db, &key_hash, tenant_id, client_id, scopes, ends_at)?;
     Ok(key)
 }
@@ -188,7 +229,9 @@ pub fn tenant_exists(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError>
 
 /// The ids of all tenants, sorted.
 pub fn tenants(db: &mut Db) -> Result<Vec<TenantId>, DbError> {
-    Ok(on_db!(db, conn => tenants::table.select(tenants::tenant_id).order(tenants::tenant_id).load(conn))?)
+    Ok(
+        on_db!(db, conn => tenants::table.select(tenants::tenant_id).order(tenants::tenant_id).load(conn))?,
+    )
 }
 
 /// The length of a key id: the prefix of the hash that identifies a key in `key list` and `key
@@ -201,7 +244,9 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 fn is_valid_id(id: &str) -> bool {
     id.len() <= 64
         && id.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && id.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        && id
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
 /// 256 random bits, in hex.
@@ -222,8 +267,11 @@ pub fn hash(key: &str) -> String {
 /// `is_revoked` flag keeps a revocation in force even if the clock is set back.
 #[diesel::dsl::auto_type]
 pub(crate) fn valid() -> _ {
-    diesel::dsl::not(api_keys::is_revoked)
-        .and(api_keys::revoked_at.is_null().or(api_keys::revoked_at.gt(Clock.nullable())))
+    diesel::dsl::not(api_keys::is_revoked).and(
+        api_keys::revoked_at
+            .is_null()
+            .or(api_keys::revoked_at.gt(Clock.nullable())),
+    )
 }
 
 /// The owner of `key`, or `None` if the key is unknown, revoked or expired. Bypasses the [`cache`].
@@ -246,7 +294,10 @@ pub fn find_valid(db: &mut Db, key_hash: &str) -> Result<Option<Principal>, DbEr
 pub const UNKNOWN_KEY: &str = "The API key is unknown, revoked or expired.";
 
 fn missing_scope(scope: &str) -> Problem {
-    Problem::new(Code::Forbidden, format!("The API key lacks the scope '{scope}'."))
+    Problem::new(
+        Code::Forbidden,
+        format!("The API key lacks the scope '{scope}'."),
+    )
 }
 
 /// The metadata of a key, as `key list` shows it. The key itself is never stored.
@@ -307,7 +358,10 @@ pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
     if revoked == 0 {
         return Err(KeyError::UnknownKey(key_id.to_owned()));
     }
-    #[expect(clippy::disallowed_methods, reason = "the caches of other processes expire by time alone")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the caches of other processes expire by time alone"
+    )]
     std::thread::sleep(cache::TTL);
     Ok(())
 }

@@ -68,7 +68,11 @@ pub struct Decision {
 }
 
 /// The decisions about these operations, oldest first, each with its target's id.
-pub fn about(db: &mut Db, tenant_id: &TenantId, operation_ids: &[String]) -> Result<Vec<(String, Decision)>, DbError> {
+pub fn about(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_ids: &[String],
+) -> Result<Vec<(String, Decision)>, DbError> {
     let decisions = on_db!(db, conn => interventions::table
         .filter(interventions::tenant_id.eq(tenant_id))
         .filter(interventions::target_operation_id.eq_any(operation_ids))

@@ -87,7 +87,11 @@ impl<'a> From<&'a Connection> for connector::Settings<'a> {
 }
 
 /// The tenant's connection to a destination.
-pub fn find(db: &mut Db, tenant_id: &TenantId, destination: Destination) -> Result<Option<Connection>, DbError> {
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<Option<Connection>, DbError> {
     let found = on_db!(db, conn => connections::table
         .find((tenant_id, destination))
         .select(Connection::as_select())
@@ -111,12 +115,23 @@ pub fn all(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Connection>, DbError
 /// The destinations to list, given [`all`] connections: ERP and mail server, connected or not, and
 /// the shops that are notified.
 pub fn listed_destinations(all: &[Connection]) -> impl Iterator<Item = Destination> {
-    let shops = all.iter().filter(|connection| connection.destination.is_shop() && connection.kind != NO_ERP);
-    Destination::CONNECTED.iter().copied().chain(shops.map(|connection| connection.destination))
+    let shops = all
+        .iter()
+        .filter(|connection| connection.destination.is_shop() && connection.kind != NO_ERP);
+    Destination::CONNECTED
+        .iter()
+        .copied()
+        .chain(shops.map(|connection| connection.destination))
 }
 
 /// An unavailable connection: tenant, destination, start of the outage, last update, and cause.
-pub type Outage = (TenantId, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
+pub type Outage = (
+    TenantId,
+    String,
+    Option<db::Timestamp>,
+    db::Timestamp,
+    Option<Outcome>,
+);
 
 /// The unavailable connections of all tenants.
 pub fn unavailable(db: &mut Db) -> Result<Vec<Outage>, DbError> {
@@ -144,21 +159,40 @@ pub fn lock(
         connections::table.find((tenant_id, destination.connection())).select((Connection::as_select(), Clock)),
         (conn, rows) => rows.first(conn).optional()
     );
-    Ok(found?.map(|(connection, now): (Connection, _)| (Connection { destination, ..connection }, now)))
+    Ok(found?.map(|(connection, now): (Connection, _)| {
+        (
+            Connection {
+                destination,
+                ..connection
+            },
+            now,
+        )
+    }))
 }
 
 /// When the database was restored, if that was less than `window` ago.
-pub fn restored_within(db: &mut Db, tenant_id: &TenantId, window: Duration) -> Result<Option<db::Timestamp>, DbError> {
-    let Some(at) = find(db, tenant_id, Destination::Erp)?.and_then(|erp| erp.restored_at) else { return Ok(None) };
+pub fn restored_within(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    window: Duration,
+) -> Result<Option<db::Timestamp>, DbError> {
+    let Some(at) = find(db, tenant_id, Destination::Erp)?.and_then(|erp| erp.restored_at) else {
+        return Ok(None);
+    };
     Ok((db.now()? < at + window).then_some(at))
 }
 
 /// Whether the tenant's ERP kind is not `none`. The kind cannot change until the caller's
 /// transaction ends.
 pub fn has_erp(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
-    let kind = connections::table.find((tenant_id, Destination::Erp)).select(connections::kind);
+    let kind = connections::table
+        .find((tenant_id, Destination::Erp))
+        .select(connections::kind);
     let kind: Option<String> = match db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => kind.for_key_share().first(postgres.connection()).optional()?,
+        Db::Postgres(postgres) | Db::Citus(postgres) => kind
+            .for_key_share()
+            .first(postgres.connection())
+            .optional()?,
         Db::Sqlite(conn) => kind.first(conn).optional()?,
     };
     Ok(kind.as_deref() != Some(NO_ERP))
@@ -212,7 +246,9 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
     let now = db.now()?;
     let same_kind = before.as_ref().filter(|before| before.kind == wanted.kind);
     let address = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
-    let has_moved = before.as_ref().is_some_and(|before| address(before) != address(wanted));
+    let has_moved = before
+        .as_ref()
+        .is_some_and(|before| address(before) != address(wanted));
     let mappings = match same_kind {
         Some(before) if has_moved => without_ids(&before.read_mappings()?).to_json(),
         _ => same_kind.unwrap_or(wanted).mappings.clone(),
@@ -239,7 +275,10 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
 /// A product's code means the same in another database, but a tax's id names another record.
 fn without_ids(mappings: &Mappings) -> Mappings {
     let mut kept = mappings.clone();
-    for (source, _) in mappings.all().filter(|(source, _)| matches!(source, Source::Tax(_))) {
+    for (source, _) in mappings
+        .all()
+        .filter(|(source, _)| matches!(source, Source::Tax(_)))
+    {
         kept.set(&source, None);
     }
     kept
@@ -259,13 +298,22 @@ pub fn set_paused(
     paused_at: Option<db::Timestamp>,
     now: db::Timestamp,
 ) -> Result<bool, DbError> {
-    let row = connections::table.find((tenant_id, destination)).filter(connections::kind.ne(NO_ERP));
-    let values = (connections::paused_at.eq(paused_at), connections::updated_at.eq(now));
+    let row = connections::table
+        .find((tenant_id, destination))
+        .filter(connections::kind.ne(NO_ERP));
+    let values = (
+        connections::paused_at.eq(paused_at),
+        connections::updated_at.eq(now),
+    );
     Ok(on_db!(db, conn => diesel::update(row).set(values).execute(conn))? == 1)
 }
 
 /// Stores the mappings of a tenant's ERP connection, whose row must be locked.
-pub fn save_mappings(db: &mut Db, tenant_id: &TenantId, mappings: &Mappings) -> Result<(), DbError> {
+pub fn save_mappings(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    mappings: &Mappings,
+) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(connections::table.find((tenant_id, Destination::Erp)))
         .set(connections::mappings.eq(mappings.to_json()))
         .execute(conn))?;
@@ -273,7 +321,11 @@ pub fn save_mappings(db: &mut Db, tenant_id: &TenantId, mappings: &Mappings) -> 
 }
 
 /// Stores the state of the circuit breaker.
-pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) -> Result<(), DbError> {
+pub fn save_breaker(
+    db: &mut Db,
+    connection: &Connection,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let its_row = (&connection.tenant_id, connection.destination.connection());
     on_db!(db, conn => diesel::update(connections::table.find(its_row))
         .set((

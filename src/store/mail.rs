@@ -73,7 +73,11 @@ pub fn set_status(
 }
 
 /// Finds a message by id.
-pub fn find(db: &mut Db, tenant_id: &TenantId, message_id: &str) -> Result<Option<Message>, DbError> {
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    message_id: &str,
+) -> Result<Option<Message>, DbError> {
     let found = on_db!(db, conn => messages::table
         .find((tenant_id, message_id))
         .select(Message::as_select())

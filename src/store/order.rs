@@ -81,7 +81,9 @@ pub fn head(content: Json) -> String {
 /// # Errors
 /// [`DbError::Bug`] if it is unreadable.
 pub fn read<T: Body>(document: &str) -> Result<T, DbError> {
-    let stored = json::parse(document.as_bytes()).ok().and_then(|document| T::read(&document));
+    let stored = json::parse(document.as_bytes())
+        .ok()
+        .and_then(|document| T::read(&document));
     stored.ok_or_else(|| DbError::Bug("a stored order cannot be read".to_owned()))
 }
 
@@ -123,7 +125,11 @@ pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
 #[must_use]
 pub fn reference(order_id: &OrderId, order: &Order) -> String {
     match &order.external_order_id {
-        Some(external) => format!("{}/{}", order.channel_or_empty(), external.replace('%', "%25").replace('/', "%2F")),
+        Some(external) => format!(
+            "{}/{}",
+            order.channel_or_empty(),
+            external.replace('%', "%25").replace('/', "%2F")
+        ),
         None => order_id.to_string(),
     }
 }
@@ -147,9 +153,10 @@ pub enum Identity<'a> {
 #[must_use]
 pub fn identity(reference: &str) -> Identity<'_> {
     match reference.rsplit_once('/') {
-        Some((channel, external)) => {
-            Identity::ShopOrder { channel, external: external.replace("%2F", "/").replace("%25", "%") }
-        }
+        Some((channel, external)) => Identity::ShopOrder {
+            channel,
+            external: external.replace("%2F", "/").replace("%25", "%"),
+        },
         None => Identity::Id(reference),
     }
 }
@@ -170,14 +177,19 @@ struct StoredLine {
 
 /// The rows of an order's lines. `content` is the same order as JSON.
 fn stored_lines(order: &Order, content: &Json) -> Vec<StoredLine> {
-    let documents = content.get("items").and_then(Json::as_array).unwrap_or_default();
-    let lines = (1..).zip(order.items.iter().zip(documents)).map(|(line_no, (line, document))| StoredLine {
-        line_no,
-        kind: line.kind.as_str(),
-        sku: line.sku.clone(),
-        qty: line.qty.normalize().to_string(),
-        document: document.to_string(),
-    });
+    let documents = content
+        .get("items")
+        .and_then(Json::as_array)
+        .unwrap_or_default();
+    let lines = (1..)
+        .zip(order.items.iter().zip(documents))
+        .map(|(line_no, (line, document))| StoredLine {
+            line_no,
+            kind: line.kind.as_str(),
+            sku: line.sku.clone(),
+            qty: line.qty.normalize().to_string(),
+            document: document.to_string(),
+        });
     lines.collect()
 }
 
@@ -185,10 +197,23 @@ fn stored_lines(order: &Order, content: &Json) -> Vec<StoredLine> {
 /// statement once per number of lines, so longer orders use a separate insert.
 const FEW_LINES: usize = 8;
 
-fn insert_lines(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, lines: Vec<StoredLine>) -> Result<(), DbError> {
-    let row = |line| (order_lines::tenant_id.eq(tenant_id.clone()), order_lines::order_id.eq(order_id.clone()), line);
+fn insert_lines(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    lines: Vec<StoredLine>,
+) -> Result<(), DbError> {
+    let row = |line| {
+        (
+            order_lines::tenant_id.eq(tenant_id.clone()),
+            order_lines::order_id.eq(order_id.clone()),
+            line,
+        )
+    };
     if lines.len() <= FEW_LINES {
-        return lines.into_iter().try_for_each(|line| db.insert(order_lines::table, row(line)));
+        return lines
+            .into_iter()
+            .try_for_each(|line| db.insert(order_lines::table, row(line)));
     }
     let rows: Vec<_> = lines.into_iter().map(row).collect();
     on_db!(db, conn => diesel::insert_into(order_lines::table).values(&rows).execute(conn))?;
@@ -196,11 +221,18 @@ fn insert_lines(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, lines: Ve
 }
 
 /// The rejection, with a link, if this shop order already exists.
-pub fn duplicate(db: &mut Db, tenant_id: &TenantId, order: &Order) -> Result<Option<Problem>, DbError> {
-    let Some(external) = &order.external_order_id else { return Ok(None) };
+pub fn duplicate(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &Order,
+) -> Result<Option<Problem>, DbError> {
+    let Some(external) = &order.external_order_id else {
+        return Ok(None);
+    };
     let existing = by_shop_id(db, tenant_id, order.channel_or_empty(), external)?;
     let detail = "An order with this channel and externalOrderId exists; it came with another idempotency key.";
-    Ok(existing.map(|existing| Problem::about_order(Code::DuplicateOrder, detail, &existing.order_id)))
+    Ok(existing
+        .map(|existing| Problem::about_order(Code::DuplicateOrder, detail, &existing.order_id)))
 }
 
 /// A row of `orders`.
@@ -267,7 +299,12 @@ impl OrderRow {
     /// The sums of its payments and of its refunds.
     pub fn paid_and_refunded(&self) -> Result<(Decimal, Decimal), DbError> {
         let sums = exact(&self.paid_amount).zip(exact(&self.refunded_amount));
-        sums.ok_or_else(|| DbError::Bug(format!("an amount of order {} is not a number", self.order_id)))
+        sums.ok_or_else(|| {
+            DbError::Bug(format!(
+                "an amount of order {} is not a number",
+                self.order_id
+            ))
+        })
     }
 
     /// Whether the ERP rejected it and no operator has decided yet.
@@ -278,13 +315,21 @@ impl OrderRow {
 }
 
 /// Finds an order by its id.
-pub fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<OrderRow>, DbError> {
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<OrderRow>, DbError> {
     let row = orders::table.find((tenant_id, order_id));
     Ok(on_db!(db, conn => row.select(OrderRow::as_select()).first(conn)).optional()?)
 }
 
 /// Finds an order by its reference in the ERP.
-pub fn by_reference(db: &mut Db, tenant_id: &TenantId, reference: &str) -> Result<Option<OrderRow>, DbError> {
+pub fn by_reference(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    reference: &str,
+) -> Result<Option<OrderRow>, DbError> {
     // The reference has no index, but its parts do.
     let found = match identity(reference) {
         Identity::Id(order_id) => find(db, tenant_id, &OrderId::from(order_id.to_string()))?,
@@ -311,7 +356,11 @@ pub fn by_shop_id(
 }
 
 /// Finds an order and locks it until the transaction ends.
-pub fn lock(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<OrderRow>, DbError> {
+pub fn lock(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<OrderRow>, DbError> {
     let row = locked_on_db!(
         db,
         orders::table.find((tenant_id, order_id)).select(OrderRow::as_select()),
@@ -321,7 +370,11 @@ pub fn lock(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Opt
 }
 
 /// Like [`lock`], for several orders. Always use this for more than one, to avoid deadlocks.
-pub fn lock_all(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<Vec<OrderRow>, DbError> {
+pub fn lock_all(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_ids: &[&OrderId],
+) -> Result<Vec<OrderRow>, DbError> {
     let rows = locked_on_db!(
         db,
         orders::table
@@ -363,7 +416,13 @@ pub fn change(
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((change, orders::version.eq(order.version + 1), orders::updated_at.eq(now)))
         .execute(conn))?;
-    names::add(db, tenant_id, change.erp_reference.map(|name| (&order.order_id, name.to_owned())))
+    names::add(
+        db,
+        tenant_id,
+        change
+            .erp_reference
+            .map(|name| (&order.order_id, name.to_owned())),
+    )
 }
 
 /// Replaces a locked order with a new version, which the operation of `new` exports.
@@ -384,18 +443,32 @@ pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), Db
 }
 
 /// Replaces the lines and search terms of a locked order.
-pub fn replace_content(db: &mut Db, tenant_id: &TenantId, old: &OrderRow, new: &Order) -> Result<(), DbError> {
+pub fn replace_content(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    old: &OrderRow,
+    new: &Order,
+) -> Result<(), DbError> {
     let previous = whole(db, tenant_id, old)?;
     on_db!(&mut *db, conn => diesel::delete(order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
         .filter(order_lines::order_id.eq(&old.order_id)))
         .execute(conn))?;
-    insert_lines(db, tenant_id, &old.order_id, stored_lines(new, &new.to_json()))?;
+    insert_lines(
+        db,
+        tenant_id,
+        &old.order_id,
+        stored_lines(new, &new.to_json()),
+    )?;
     names::replace(db, tenant_id, &old.order_id, &previous, new)
 }
 
 /// The stored JSON of each line, in order.
-pub fn lines(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<String>, DbError> {
+pub fn lines(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<String>, DbError> {
     let lines = on_db!(db, conn => order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
         .filter(order_lines::order_id.eq(order_id))
@@ -408,8 +481,14 @@ pub fn lines(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Ve
 /// The order as it was sent, including its lines.
 pub fn whole(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<Order, DbError> {
     let lines = lines(db, tenant_id, &order.order_id)?;
-    let items = lines.iter().map(|line| read(line)).collect::<Result<_, _>>()?;
-    Ok(Order { items, ..read(&order.document)? })
+    let items = lines
+        .iter()
+        .map(|line| read(line))
+        .collect::<Result<_, _>>()?;
+    Ok(Order {
+        items,
+        ..read(&order.document)?
+    })
 }
 
 #[cfg(test)]
@@ -421,18 +500,27 @@ mod tests {
 
     #[test]
     fn references_round_trip() {
-        for (channel, external) in
-            [("web", "1"), ("", "1"), ("a/b", "x/y"), ("%2F", "%2F%25/%"), ("/", "/"), ("č", "š%")]
-        {
+        for (channel, external) in [
+            ("web", "1"),
+            ("", "1"),
+            ("a/b", "x/y"),
+            ("%2F", "%2F%25/%"),
+            ("/", "/"),
+            ("č", "š%"),
+        ] {
             let body = format!(
                 r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1}}],
                     "channel":"{channel}","externalOrderId":"{external}"}}"#
             );
             // A missing channel equals the empty one.
             let body = body.replace(r#""channel":"","#, "");
-            let order = Order::parse(&parse(body.as_bytes()).expect("it is JSON")).expect("it is valid");
+            let order =
+                Order::parse(&parse(body.as_bytes()).expect("it is JSON")).expect("it is valid");
             let external = external.to_owned();
-            assert_eq!(identity(&reference(&"ord_1".into(), &order)), Identity::ShopOrder { channel, external });
+            assert_eq!(
+                identity(&reference(&"ord_1".into(), &order)),
+                Identity::ShopOrder { channel, external }
+            );
         }
         assert_eq!(identity("ord_1"), Identity::Id("ord_1"));
     }

@@ -53,30 +53,68 @@ struct Row {
 }
 
 impl Row {
-    const NOT_CHECKED: Row = Row { verdict: Verdict::NotChecked, comparison: None, checked_at: None, due_at: None };
+    const NOT_CHECKED: Row = Row {
+        verdict: Verdict::NotChecked,
+        comparison: None,
+        checked_at: None,
+        due_at: None,
+    };
 }
 
 /// The check of an order.
 pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Check, DbError> {
     let query = order_checks::table.find((tenant_id, order_id));
-    let row: Option<Row> = on_db!(db, conn => query.select(Row::as_select()).first(conn).optional())?;
-    let Row { verdict, comparison, checked_at, due_at } = row.unwrap_or(Row::NOT_CHECKED);
-    Ok(Check { verdict, comparison: comparison.as_deref().map(order::read).transpose()?, checked_at, due_at })
+    let row: Option<Row> =
+        on_db!(db, conn => query.select(Row::as_select()).first(conn).optional())?;
+    let Row {
+        verdict,
+        comparison,
+        checked_at,
+        due_at,
+    } = row.unwrap_or(Row::NOT_CHECKED);
+    Ok(Check {
+        verdict,
+        comparison: comparison.as_deref().map(order::read).transpose()?,
+        checked_at,
+        due_at,
+    })
 }
 
 /// Stores the check of a locked order, and makes the numbers of its documents searchable.
-pub fn save(db: &mut Db, tenant_id: &TenantId, order: &OrderRow, check: &Check) -> Result<(), DbError> {
-    let comparison = check.comparison.as_ref().map(|comparison| comparison.to_json().to_string());
-    let row = Row { verdict: check.verdict, comparison, checked_at: check.checked_at, due_at: check.due_at };
+pub fn save(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    check: &Check,
+) -> Result<(), DbError> {
+    let comparison = check
+        .comparison
+        .as_ref()
+        .map(|comparison| comparison.to_json().to_string());
+    let row = Row {
+        verdict: check.verdict,
+        comparison,
+        checked_at: check.checked_at,
+        due_at: check.due_at,
+    };
     on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
         .values((key(tenant_id, &order.order_id, order.created_at), &row))
         .on_conflict((order_checks::tenant_id, order_checks::order_id))
         .do_update()
         .set(&row)
         .execute(conn))?;
-    let books = check.comparison.iter().filter_map(|comparison| comparison.books.as_ref());
-    let numbers = books.flat_map(|books| &books.documents).filter_map(|document| document.number.clone());
-    names::add(db, tenant_id, numbers.map(|number| (&order.order_id, number)))
+    let books = check
+        .comparison
+        .iter()
+        .filter_map(|comparison| comparison.books.as_ref());
+    let numbers = books
+        .flat_map(|books| &books.documents)
+        .filter_map(|document| document.number.clone());
+    names::add(
+        db,
+        tenant_id,
+        numbers.map(|number| (&order.order_id, number)),
+    )
 }
 
 #[diesel::dsl::auto_type(no_type_alias)]
@@ -89,15 +127,30 @@ fn key<'a>(tenant_id: &'a TenantId, order_id: &'a OrderId, ordered_at: Timestamp
 }
 
 /// Withdraws the verdict of an order that has changed, and makes its check due.
-pub fn invalidate(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, now: Timestamp) -> Result<(), DbError> {
-    let values = (order_checks::verdict.eq(Verdict::NotChecked), order_checks::due_at.eq(now));
+pub fn invalidate(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    now: Timestamp,
+) -> Result<(), DbError> {
+    let values = (
+        order_checks::verdict.eq(Verdict::NotChecked),
+        order_checks::due_at.eq(now),
+    );
     on_db!(db, conn => diesel::update(order_checks::table.find((tenant_id, order_id))).set(values).execute(conn))?;
     Ok(())
 }
 
 /// The references of up to `limit` orders whose check is due, the most overdue first.
-pub fn due(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: i64) -> Result<Vec<String>, DbError> {
-    let is_its_order = orders::tenant_id.eq(order_checks::tenant_id).and(orders::order_id.eq(order_checks::order_id));
+pub fn due(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    now: Timestamp,
+    limit: i64,
+) -> Result<Vec<String>, DbError> {
+    let is_its_order = orders::tenant_id
+        .eq(order_checks::tenant_id)
+        .and(orders::order_id.eq(order_checks::order_id));
     Ok(on_db!(db, conn => order_checks::table
         .inner_join(orders::table.on(is_its_order))
         .filter(order_checks::tenant_id.eq(tenant_id))
@@ -127,9 +180,14 @@ pub fn schedule_unchecked(
         .limit(limit)
         .select((orders::order_id, orders::created_at))
         .load(conn))?;
-    let Some(&(_, last)) = unchecked.last() else { return Ok(None) };
+    let Some(&(_, last)) = unchecked.last() else {
+        return Ok(None);
+    };
     db.transaction(db::LOCK_WAIT, |db| {
-        let row = Row { due_at: Some(db.now()?), ..Row::NOT_CHECKED };
+        let row = Row {
+            due_at: Some(db.now()?),
+            ..Row::NOT_CHECKED
+        };
         for (order_id, ordered_at) in &unchecked {
             on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
                 .values((key(tenant_id, order_id, *ordered_at), &row))

@@ -33,7 +33,10 @@ pub struct PaymentRow {
 
 /// Inserts a payment. The order must be locked, and the reference new to it.
 pub fn insert(db: &mut Db, payment: PaymentRow) -> Result<(), DbError> {
-    let terms = payment.reference.clone().map(|reference| (&payment.order_id, reference));
+    let terms = payment
+        .reference
+        .clone()
+        .map(|reference| (&payment.order_id, reference));
     names::add(db, &payment.tenant_id, terms)?;
     db.insert(payments::table, payment)
 }
@@ -56,7 +59,11 @@ pub fn with_reference(
 }
 
 /// The payments of an order, oldest first.
-pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<PaymentRow>, DbError> {
+pub fn of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<PaymentRow>, DbError> {
     let found = on_db!(db, conn => payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
@@ -67,7 +74,11 @@ pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result
 }
 
 /// Finds a payment by id.
-pub fn find(db: &mut Db, tenant_id: &TenantId, payment_id: &str) -> Result<Option<PaymentRow>, DbError> {
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    payment_id: &str,
+) -> Result<Option<PaymentRow>, DbError> {
     let found = on_db!(db, conn => payments::table
         .find((tenant_id, payment_id))
         .select(PaymentRow::as_select())

@@ -65,7 +65,11 @@ pub fn delete(db: &mut Db, refund: &RefundRow) -> Result<(), DbError> {
 }
 
 /// Finds a refund by id.
-pub fn find(db: &mut Db, tenant_id: &TenantId, refund_id: &str) -> Result<Option<RefundRow>, DbError> {
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    refund_id: &str,
+) -> Result<Option<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .find((tenant_id, refund_id))
         .select(RefundRow::as_select())
@@ -75,7 +79,11 @@ pub fn find(db: &mut Db, tenant_id: &TenantId, refund_id: &str) -> Result<Option
 }
 
 /// The refunds of an order, oldest first.
-pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<RefundRow>, DbError> {
+pub fn of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .filter(refunds::tenant_id.eq(tenant_id))
         .filter(refunds::order_id.eq(order_id))

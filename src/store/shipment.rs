@@ -25,8 +25,12 @@ pub fn taken(ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool)
     let wanted = &new.items;
     if wanted.is_empty() && new.last.is_none() {
         let open = ledger.goods().filter(|(_, goods)| !goods.open().is_zero());
-        let items =
-            open.filter_map(|(line, goods)| Some(ShippedLine { line_id: line.line_id.clone()?, qty: goods.open() }));
+        let items = open.filter_map(|(line, goods)| {
+            Some(ShippedLine {
+                line_id: line.line_id.clone()?,
+                qty: goods.open(),
+            })
+        });
         return Ok((items.collect(), true));
     }
     let mut sums: HashMap<&str, Decimal> = HashMap::new();
@@ -37,7 +41,11 @@ pub fn taken(ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool)
     for (index, item) in wanted.iter().enumerate() {
         let Some(line) = ledger.order.line(&item.line_id) else {
             let message = "The order has no line with this lineId.";
-            violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
+            violations.add(
+                format!("/items/{index}/lineId"),
+                code::UNKNOWN_LINE,
+                message,
+            );
             continue;
         };
         let open = ledger.goods_of(line).unshipped();
@@ -53,10 +61,18 @@ pub fn taken(ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool)
         return Err(violations.into_vec());
     }
     let is_open = |(line, goods): (&OrderLine, Goods)| {
-        let now = line.line_id.as_deref().and_then(|line_id| sums.get(line_id)).copied().unwrap_or_default();
+        let now = line
+            .line_id
+            .as_deref()
+            .and_then(|line_id| sums.get(line_id))
+            .copied()
+            .unwrap_or_default();
         goods.open() > now
     };
-    Ok((wanted.clone(), new.last.unwrap_or_else(|| !ledger.goods().any(is_open))))
+    Ok((
+        wanted.clone(),
+        new.last.unwrap_or_else(|| !ledger.goods().any(is_open)),
+    ))
 }
 
 /// A row of `shipments`.
@@ -92,17 +108,31 @@ pub fn insert(db: &mut Db, shipment: ShipmentRow) -> Result<(), DbError> {
 /// Makes the tracking numbers of these shipments searchable.
 pub fn index(db: &mut Db, rows: &[ShipmentRow]) -> Result<(), DbError> {
     for row in rows {
-        names::add(db, &row.tenant_id, terms(row)?.into_iter().map(|term| (&row.order_id, term)))?;
+        names::add(
+            db,
+            &row.tenant_id,
+            terms(row)?.into_iter().map(|term| (&row.order_id, term)),
+        )?;
     }
     Ok(())
 }
 
 fn terms(row: &ShipmentRow) -> Result<Vec<String>, DbError> {
-    Ok(names::of_tracking(order::read::<Shipment>(&row.document)?.tracking_number.as_deref()).collect())
+    Ok(names::of_tracking(
+        order::read::<Shipment>(&row.document)?
+            .tracking_number
+            .as_deref(),
+    )
+    .collect())
 }
 
 /// Replaces a shipment's document. The order must be locked.
-pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestamp) -> Result<(), DbError> {
+pub fn replace(
+    db: &mut Db,
+    old: &ShipmentRow,
+    new: &Shipment,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     on_db!(&mut *db, conn => diesel::update(shipments::table.find((&old.tenant_id, &old.shipment_id)))
         .set((shipments::document.eq(new.to_json().to_string()), shipments::updated_at.eq(now)))
         .execute(conn))?;
@@ -113,7 +143,11 @@ pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestam
 }
 
 /// Finds a shipment by id.
-pub fn find(db: &mut Db, tenant_id: &TenantId, shipment_id: &str) -> Result<Option<ShipmentRow>, DbError> {
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    shipment_id: &str,
+) -> Result<Option<ShipmentRow>, DbError> {
     let found = on_db!(db, conn => shipments::table
         .find((tenant_id, shipment_id))
         .select(ShipmentRow::as_select())
@@ -123,7 +157,11 @@ pub fn find(db: &mut Db, tenant_id: &TenantId, shipment_id: &str) -> Result<Opti
 }
 
 /// The shipments of these orders, oldest first.
-pub fn of_orders(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<Vec<ShipmentRow>, DbError> {
+pub fn of_orders(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_ids: &[&OrderId],
+) -> Result<Vec<ShipmentRow>, DbError> {
     if order_ids.is_empty() {
         return Ok(Vec::new());
     }

@@ -101,7 +101,10 @@ impl Shop {
     /// The name of the variable that [`Shop::webhook_secret`] needs.
     #[must_use]
     pub fn secret_variable(&self) -> &str {
-        self.api_key_name.as_deref().filter(|_| self.secret_name.is_empty()).unwrap_or(&self.secret_name)
+        self.api_key_name
+            .as_deref()
+            .filter(|_| self.secret_name.is_empty())
+            .unwrap_or(&self.secret_name)
     }
 
     /// The secret of its webhooks, if its variable is set. The shop shows it to its staff, so a
@@ -130,10 +133,15 @@ impl Shop {
     /// The current errors of its webhooks and its poll, each with its start time.
     pub fn errors(&self) -> impl Iterator<Item = (Intake, &str, Timestamp)> {
         let all = [
-            (Intake::Webhook, &self.webhook_error, self.webhook_error_since),
+            (
+                Intake::Webhook,
+                &self.webhook_error,
+                self.webhook_error_since,
+            ),
             (Intake::CatchUp, &self.poll_error, self.poll_error_since),
         ];
-        all.into_iter().filter_map(|(intake, error, since)| Some((intake, error.as_deref()?, since?)))
+        all.into_iter()
+            .filter_map(|(intake, error, since)| Some((intake, error.as_deref()?, since?)))
     }
 
     /// The key of one of its orders.
@@ -169,13 +177,24 @@ impl OrderKey {
     /// missing external one.
     #[must_use]
     pub fn of_issues(tenant_id: &TenantId, order: &OrderRow) -> OrderKey {
-        OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_deref().unwrap_or(&order.order_id))
+        OrderKey::new(
+            tenant_id,
+            &order.channel,
+            order
+                .external_order_id
+                .as_deref()
+                .unwrap_or(&order.order_id),
+        )
     }
 
     /// The key of one of our orders, if it has an external id.
     #[must_use]
     pub fn of(tenant_id: &TenantId, order: &OrderRow) -> Option<OrderKey> {
-        Some(OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_deref()?))
+        Some(OrderKey::new(
+            tenant_id,
+            &order.channel,
+            order.external_order_id.as_deref()?,
+        ))
     }
 }
 
@@ -186,7 +205,13 @@ pub fn is_channel(name: &str) -> bool {
 }
 
 /// A new shop with a random path. It is not stored yet, and has no API key.
-pub fn new(db: &mut Db, tenant_id: &TenantId, channel: &str, kind: &str, secret_name: &str) -> Result<Shop, DbError> {
+pub fn new(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+    kind: &str,
+    secret_name: &str,
+) -> Result<Shop, DbError> {
     let now = db.now()?;
     Ok(Shop {
         key_hash: String::new(),
@@ -229,8 +254,14 @@ pub fn set_paused(
     paused_at: Option<Timestamp>,
 ) -> Result<bool, DbError> {
     // It is polled as soon as it is resumed: the polls after an outage skip paused shops.
-    let values = (shops::paused_at.eq(paused_at), shops::next_poll_at.eq(db.now()?));
-    Ok(on_db!(db, conn => diesel::update(shops::table.find((tenant_id, channel))).set(values).execute(conn))? == 1)
+    let values = (
+        shops::paused_at.eq(paused_at),
+        shops::next_poll_at.eq(db.now()?),
+    );
+    Ok(
+        on_db!(db, conn => diesel::update(shops::table.find((tenant_id, channel))).set(values).execute(conn))?
+            == 1,
+    )
 }
 
 /// The shop of a channel.
@@ -242,19 +273,25 @@ pub fn find(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<Option<S
 /// Queues a fetch of an order from its shop. Returns `false` if there is no shop with an API.
 pub fn request_fetch(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     let has_api = find(db, tenant_id, &order.channel)?.is_some_and(|shop| shop.url.is_some());
-    let Some(key) = OrderKey::of(tenant_id, order).filter(|_| has_api) else { return Ok(false) };
+    let Some(key) = OrderKey::of(tenant_id, order).filter(|_| has_api) else {
+        return Ok(false);
+    };
     events::enqueue(db, &key, events::Source::Fetch, String::new())?;
     Ok(true)
 }
 
 /// The shop with this webhook path.
 pub fn find_by_path(db: &mut Db, path: &str) -> Result<Option<Shop>, DbError> {
-    Ok(on_db!(db, conn => shops::table.filter(shops::path.eq(path)).select(Shop::as_select()).first(conn).optional())?)
+    Ok(
+        on_db!(db, conn => shops::table.filter(shops::path.eq(path)).select(Shop::as_select()).first(conn).optional())?,
+    )
 }
 
 /// Every shop, ordered by tenant and channel.
 pub fn all(db: &mut Db) -> Result<Vec<Shop>, DbError> {
-    Ok(on_db!(db, conn => shops::table.order((shops::tenant_id, shops::channel)).select(Shop::as_select()).load(conn))?)
+    Ok(
+        on_db!(db, conn => shops::table.order((shops::tenant_id, shops::channel)).select(Shop::as_select()).load(conn))?,
+    )
 }
 
 /// The shops of a tenant, ordered by channel.
@@ -277,8 +314,10 @@ pub fn with_events_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
         .filter(shops::paused_at.is_null())
         .select(Shop::as_select())
         .load(conn))?;
-    found
-        .retain(|shop| due.iter().any(|(tenant_id, channel)| *tenant_id == shop.tenant_id && *channel == shop.channel));
+    found.retain(|shop| {
+        due.iter()
+            .any(|(tenant_id, channel)| *tenant_id == shop.tenant_id && *channel == shop.channel)
+    });
     Ok(found)
 }
 
@@ -297,7 +336,9 @@ pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
 /// process was first.
 pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option<Shop>, DbError> {
     let now = db.now()?;
-    let due = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_poll_at.le(now));
+    let due = shops::table
+        .find((&shop.tenant_id, &shop.channel))
+        .filter(shops::next_poll_at.le(now));
     Ok(on_db!(db, conn => diesel::update(due)
         .set(shops::next_poll_at.eq(now + interval))
         .returning(Shop::as_select())
@@ -308,7 +349,9 @@ pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option
 /// Schedules a poll after `delay`, unless one is due earlier.
 pub fn poll_after(db: &mut Db, shop: &Shop, delay: Duration) -> Result<(), DbError> {
     let at = db.now()? + delay;
-    let later = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_poll_at.gt(at));
+    let later = shops::table
+        .find((&shop.tenant_id, &shop.channel))
+        .filter(shops::next_poll_at.gt(at));
     on_db!(db, conn => diesel::update(later).set(shops::next_poll_at.eq(at)).execute(conn))?;
     Ok(())
 }
@@ -336,12 +379,21 @@ pub fn set_page_size(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbE
 }
 
 /// Sets or clears the webhook error. `disabled` is the new [`Shop::webhook_disabled`].
-pub fn set_webhook_error(db: &mut Db, shop: &Shop, error: Option<&str>, disabled: bool) -> Result<(), DbError> {
+pub fn set_webhook_error(
+    db: &mut Db,
+    shop: &Shop,
+    error: Option<&str>,
+    disabled: bool,
+) -> Result<(), DbError> {
     let error = error.map(connector::outcome::storable);
     if shop.webhook_error == error {
         return Ok(());
     }
-    let since = if error.is_some() { Some(shop.webhook_error_since.unwrap_or(db.now()?)) } else { None };
+    let since = if error.is_some() {
+        Some(shop.webhook_error_since.unwrap_or(db.now()?))
+    } else {
+        None
+    };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
         .set((
             shops::webhook_error.eq(error),
@@ -358,7 +410,11 @@ pub fn set_poll_error(db: &mut Db, shop: &Shop, error: Option<&str>) -> Result<(
     if shop.poll_error == error {
         return Ok(());
     }
-    let since = if error.is_some() { Some(shop.poll_error_since.unwrap_or(db.now()?)) } else { None };
+    let since = if error.is_some() {
+        Some(shop.poll_error_since.unwrap_or(db.now()?))
+    } else {
+        None
+    };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
         .set((shops::poll_error.eq(error), shops::poll_error_since.eq(since)))
         .execute(conn))?;
@@ -367,7 +423,12 @@ pub fn set_poll_error(db: &mut Db, shop: &Shop, error: Option<&str>) -> Result<(
 
 /// The shop's ids of the next `limit` orders that are not shipped yet and younger than `max_age`.
 /// Successive calls rotate through all of them.
-pub fn next_open_orders(db: &mut Db, shop: &Shop, max_age: Duration, limit: u8) -> Result<Vec<String>, DbError> {
+pub fn next_open_orders(
+    db: &mut Db,
+    shop: &Shop,
+    max_age: Duration,
+    limit: u8,
+) -> Result<Vec<String>, DbError> {
     let oldest = db.now()? - max_age;
     let found: Vec<(Timestamp, String)> = on_db!(&mut *db, conn => orders::table
         .filter(orders::tenant_id.eq(&shop.tenant_id))
@@ -380,7 +441,10 @@ pub fn next_open_orders(db: &mut Db, shop: &Shop, max_age: Duration, limit: u8) 
         .limit(limit.into())
         .select((orders::created_at, orders::external_order_id.assume_not_null()))
         .load(conn))?;
-    let until = found.last().filter(|_| found.len() == usize::from(limit)).map(|(created_at, _)| *created_at);
+    let until = found
+        .last()
+        .filter(|_| found.len() == usize::from(limit))
+        .map(|(created_at, _)| *created_at);
     if until != shop.compared_until {
         let row = shops::table.find((&shop.tenant_id, &shop.channel));
         on_db!(db, conn => diesel::update(row).set(shops::compared_until.eq(until)).execute(conn))?;
@@ -406,7 +470,12 @@ pub fn corrected_at(
 }
 
 /// Whether a command with this name has changed the order, as far as its key is still retained.
-pub fn has_executed(db: &mut Db, key: &OrderKey, order: &OrderRow, command: &str) -> Result<bool, DbError> {
+pub fn has_executed(
+    db: &mut Db,
+    key: &OrderKey,
+    order: &OrderRow,
+    command: &str,
+) -> Result<bool, DbError> {
     let executed = operations::table
         .filter(operations::tenant_id.eq(&key.tenant_id))
         .filter(operations::order_id.eq(&order.order_id))

@@ -132,15 +132,26 @@ fn levels(
     except: Option<&OrderId>,
 ) -> Result<Vec<Level>, DbError> {
     let skus: Vec<&str> = rows.iter().map(|row| row.sku.as_str()).collect();
-    let reserved = reserved(db, tenant_id, (skus.len() <= MAX_NAMED).then_some(&skus[..]), now)?;
+    let reserved = reserved(
+        db,
+        tenant_id,
+        (skus.len() <= MAX_NAMED).then_some(&skus[..]),
+        now,
+    )?;
     let pending = match rows.iter().filter_map(|row| row.read_at).min() {
         Some(oldest) => pending::sums(db, tenant_id, oldest, except)?,
         None => BTreeMap::new(),
     };
-    let level = |Row { sku, on_hand, read_at }| Level {
+    let level = |Row {
+                     sku,
+                     on_hand,
+                     read_at,
+                 }| Level {
         on_hand: Quantity(on_hand),
         reserved: reserved.get(&sku).copied().unwrap_or(Quantity::ZERO),
-        pending: read_at.and(pending.get(&sku).copied()).unwrap_or(Quantity::ZERO),
+        pending: read_at
+            .and(pending.get(&sku).copied())
+            .unwrap_or(Quantity::ZERO),
         sku,
         read_at,
         computed_at: now,
@@ -179,7 +190,9 @@ pub fn put(
         locked = lock(db, tenant_id, &[sku])?;
     }
     if read_at.is_none() {
-        let reserved = reserved(db, tenant_id, Some(&[sku]), now)?.remove(sku).unwrap_or(Quantity::ZERO);
+        let reserved = reserved(db, tenant_id, Some(&[sku]), now)?
+            .remove(sku)
+            .unwrap_or(Quantity::ZERO);
         if on_hand < reserved {
             return Ok(Put::BelowReserved(reserved));
         }
@@ -209,7 +222,14 @@ impl<'a> NewStock<'a> {
         read_at: Option<db::Timestamp>,
         now: db::Timestamp,
     ) -> NewStock<'a> {
-        NewStock { tenant_id, sku, on_hand: on_hand.0, read_at, created_at: now, updated_at: now }
+        NewStock {
+            tenant_id,
+            sku,
+            on_hand: on_hand.0,
+            read_at,
+            created_at: now,
+            updated_at: now,
+        }
     }
 
     /// Returns `false` if the SKU exists.
@@ -255,7 +275,10 @@ fn reserved(
         .filter(reservation_lines::tenant_id.eq(tenant_id))
         .filter(reservation_lines::held_until.gt(now));
     // On PostgreSQL, the sum of BIGINTs is a NUMERIC.
-    let sums = (reservation_lines::sku, sql::<BigInt>("CAST(SUM(qty) AS BIGINT)"));
+    let sums = (
+        reservation_lines::sku,
+        sql::<BigInt>("CAST(SUM(qty) AS BIGINT)"),
+    );
     let rows = on_db!(db, conn => match skus {
         Some(skus) => held
             .filter(reservation_lines::sku.eq_any(skus))
@@ -264,5 +287,8 @@ fn reserved(
             .load::<(String, i64)>(conn),
         None => held.group_by(reservation_lines::sku).select(sums).load::<(String, i64)>(conn),
     })?;
-    Ok(rows.into_iter().map(|(sku, millionths)| (sku, Quantity(millionths))).collect())
+    Ok(rows
+        .into_iter()
+        .map(|(sku, millionths)| (sku, Quantity(millionths)))
+        .collect())
 }

@@ -25,7 +25,13 @@ pub fn init(config: &Config) {
     match config.log_format {
         LogFormat::Text => builder.format(|out, record| {
             let time = out.timestamp();
-            writeln!(out, "[{time} {:<5} {}] {}", record.level(), record.target(), Text(record))
+            writeln!(
+                out,
+                "[{time} {:<5} {}] {}",
+                record.level(),
+                record.target(),
+                Text(record)
+            )
         }),
         LogFormat::Json => builder.format(|out, record| {
             let time = out.timestamp_millis().to_string();
@@ -43,8 +49,15 @@ pub fn write_fatal(format: LogFormat, error: &dyn fmt::Display) {
             #[expect(clippy::disallowed_methods, reason = "the time of a log line")]
             let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
             let mut record = Record::builder();
-            json(&time, &record.level(Level::Error).target("order_service").args(format_args!("{error}")).build())
-                .to_string()
+            json(
+                &time,
+                &record
+                    .level(Level::Error)
+                    .target("order_service")
+                    .args(format_args!("{error}"))
+                    .build(),
+            )
+            .to_string()
         }
     };
     // `eprintln` would panic on a full disk.
@@ -64,7 +77,8 @@ impl fmt::Display for Text<'_> {
         }
         for (name, value) in fields(self.0) {
             let value = truncated(&value);
-            let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'=' | b'\\');
+            let is_plain =
+                |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'=' | b'\\');
             if !value.is_empty() && value.bytes().all(is_plain) {
                 write!(f, " {name}={value}")?;
             } else {
@@ -83,8 +97,15 @@ fn json(time: &str, record: &Record<'_>) -> Value {
     object.insert("message".to_owned(), truncated(record.args()).into());
     for (name, value) in fields(record) {
         // A field never replaces one of the four above.
-        let name = if object.contains_key(name.as_str()) { format!("field_{name}") } else { name.to_string() };
-        let typed = value.to_i64().map(Value::from).or_else(|| value.to_f64().map(Value::from));
+        let name = if object.contains_key(name.as_str()) {
+            format!("field_{name}")
+        } else {
+            name.to_string()
+        };
+        let typed = value
+            .to_i64()
+            .map(Value::from)
+            .or_else(|| value.to_f64().map(Value::from));
         let typed = typed.or_else(|| value.to_bool().map(Value::from));
         object.insert(name, typed.unwrap_or_else(|| truncated(&value).into()));
     }
@@ -102,7 +123,10 @@ fn fields<'a>(record: &'a Record<'_>) -> Vec<(Key<'a>, kv::Value<'a>)> {
     }
 
     let mut collector = Collector(Vec::new());
-    record.key_values().visit(&mut collector).expect("collecting cannot fail");
+    record
+        .key_values()
+        .visit(&mut collector)
+        .expect("collecting cannot fail");
     collector.0
 }
 
@@ -124,13 +148,23 @@ mod tests {
     /// A record in both formats.
     fn render(message: &str, fields: &[(&str, kv::Value<'_>)]) -> (String, Value) {
         let both = |record: &Record<'_>| (Text(record).to_string(), super::json("now", record));
-        both(&Record::builder().target("test").args(format_args!("{message}")).key_values(&fields).build())
+        both(
+            &Record::builder()
+                .target("test")
+                .args(format_args!("{message}"))
+                .key_values(&fields)
+                .build(),
+        )
     }
 
     #[test]
     fn fields_keep_their_types_and_never_replace_the_message() {
-        let fields =
-            [("status", 201_u16.into()), ("ms", 0.4.into()), ("tenant", "42".into()), ("message", "m1".into())];
+        let fields = [
+            ("status", 201_u16.into()),
+            ("ms", 0.4.into()),
+            ("tenant", "42".into()),
+            ("message", "m1".into()),
+        ];
         let (text, object) = render("done a=b", &fields);
         assert_eq!(text, "done a=b status=201 ms=0.4 tenant=42 message=m1");
         let expected = json!({
@@ -161,16 +195,25 @@ mod tests {
     fn a_message_cannot_forge_a_line() {
         let (text, object) = render("it's \"ľ\"\r\n[INFO] \u{1b}[2J\u{2028}", &[]);
         assert_eq!(text, r#"it's "ľ"\r\n[INFO] \u{1b}[2J\u{2028}"#);
-        assert!(!object.to_string().contains(['\r', '\n', '\u{1b}']), "{object}");
+        assert!(
+            !object.to_string().contains(['\r', '\n', '\u{1b}']),
+            "{object}"
+        );
     }
 
     #[test]
     fn long_messages_and_values_are_truncated() {
         let long = format!("a{}", "ľ".repeat(5_000));
         let (text, object) = render(&long, &[("detail", long.as_str().into())]);
-        assert!(text.len() < 2 * MAX_TEXT + 20 && text.ends_with("ľ…\""), "{text}");
+        assert!(
+            text.len() < 2 * MAX_TEXT + 20 && text.ends_with("ľ…\""),
+            "{text}"
+        );
         for name in ["message", "detail"] {
-            assert!(object[name].as_str().unwrap().len() < MAX_TEXT + 4, "{name}");
+            assert!(
+                object[name].as_str().unwrap().len() < MAX_TEXT + 4,
+                "{name}"
+            );
         }
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use prometheus::core::Collector;
 use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-    TextEncoder,
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
+    Registry, TextEncoder,
 };
 
 pub mod gauge;
@@ -19,8 +19,9 @@ use gauge::{GAUGES, Sample};
 
 /// Bucket bounds in seconds, from a fast replay (1 ms) to the longest wait a client may request (60
 /// s).
-const DURATION_BUCKETS: &[f64] =
-    &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
+const DURATION_BUCKETS: &[f64] = &[
+    0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0,
+];
 
 /// Bucket bounds for the fraction of the response TTL that had elapsed at a replay.
 const SHARE_BUCKETS: &[f64] = &[0.001, 0.01, 0.1, 0.25, 0.5, 0.75, 0.9, 1.0];
@@ -96,7 +97,11 @@ impl Metrics {
     /// Never: the names are constants, and the registry is new.
     #[must_use]
     pub fn new(pool_now: impl Fn() -> PoolConnections + Send + Sync + 'static) -> Metrics {
-        let commands = counter("orders_commands_total", "Commands by name and outcome.", &["command", "outcome"]);
+        let commands = counter(
+            "orders_commands_total",
+            "Commands by name and outcome.",
+            &["command", "outcome"],
+        );
         let requests = counter(
             "orders_http_requests_total",
             "HTTP requests by method, route template and status; 499 means that the client disconnected first.",
@@ -106,23 +111,37 @@ impl Metrics {
             "orders_http_request_duration_seconds",
             "Seconds from request headers to response headers, including any wait for a concurrent request.",
         );
-        let durations = HistogramVec::new(opts.buckets(DURATION_BUCKETS.to_vec()), &["route"]).expect(VALID);
+        let durations =
+            HistogramVec::new(opts.buckets(DURATION_BUCKETS.to_vec()), &["route"]).expect(VALID);
         let cleaned = counter(
             "orders_cleaner_rows_total",
             "Rows deleted by the cleaner: idempotency keys, stored response bodies and webhook events.",
             &["step"],
         );
-        let sweeps = counter("orders_cleaner_sweeps_total", "Sweeps of the cleaner: done or failed.", &["outcome"]);
+        let sweeps = counter(
+            "orders_cleaner_sweeps_total",
+            "Sweeps of the cleaner: done or failed.",
+            &["outcome"],
+        );
         let opts = Opts::new(
             "orders_pool_connections",
             "Database connections of this process: idle, in_use, and max, the pool size.",
         );
         let pool = IntGaugeVec::new(opts, &["state"]).expect(VALID);
-        let opts = Opts::new("orders_process_roles", "1 for each role of this process: api or relay.");
+        let opts = Opts::new(
+            "orders_process_roles",
+            "1 for each role of this process: api or relay.",
+        );
         let roles = IntGaugeVec::new(opts, &["role"]).expect(VALID);
-        let attempts =
-            counter("orders_erp_attempts_total", "Attempts by message kind and outcome.", &["kind", "outcome"]);
-        let reclaimed = IntCounter::new("orders_erp_reclaimed_total", "Messages reclaimed after their lease expired.");
+        let attempts = counter(
+            "orders_erp_attempts_total",
+            "Attempts by message kind and outcome.",
+            &["kind", "outcome"],
+        );
+        let reclaimed = IntCounter::new(
+            "orders_erp_reclaimed_total",
+            "Messages reclaimed after their lease expired.",
+        );
         let lost = IntCounter::new(
             "orders_erp_lost_leases_total",
             "Attempts that lost their lease before they were recorded.",
@@ -144,9 +163,13 @@ impl Metrics {
             Box::new(reclaimed.clone()),
             Box::new(lost_leases.clone()),
         ];
-        let counted =
-            collectors.iter().flat_map(|collector| collector.desc()).map(|described| described.fq_name.clone());
-        let names = counted.chain(GAUGES.iter().map(|gauge| gauge.name.to_owned())).collect();
+        let counted = collectors
+            .iter()
+            .flat_map(|collector| collector.desc())
+            .map(|described| described.fq_name.clone());
+        let names = counted
+            .chain(GAUGES.iter().map(|gauge| gauge.name.to_owned()))
+            .collect();
         let registry = registry_of(collectors.into_iter().chain(process_metrics()));
         Metrics {
             names,
@@ -189,12 +212,15 @@ impl Metrics {
 
     /// Counts a finished command.
     pub fn count_command(&self, command: &str, outcome: CommandOutcome) {
-        self.commands.with_label_values(&[command, outcome.as_str()]).inc();
+        self.commands
+            .with_label_values(&[command, outcome.as_str()])
+            .inc();
     }
 
     /// Observes a replay. `left` is the remaining part of the response TTL, `window`.
     pub fn count_replay(&self, left: Duration, window: Duration) {
-        self.replay_ages.observe(window.saturating_sub(left).div_duration_f64(window));
+        self.replay_ages
+            .observe(window.saturating_sub(left).div_duration_f64(window));
     }
 
     /// Replaces the database-wide gauges.
@@ -204,8 +230,12 @@ impl Metrics {
 
     /// Counts a finished request. `route` is a template, never a path.
     pub fn count_request(&self, method: &str, route: &str, status: u16, took: Duration) {
-        self.requests.with_label_values(&[method, route, &status.to_string()]).inc();
-        self.durations.with_label_values(&[route]).observe(took.as_secs_f64());
+        self.requests
+            .with_label_values(&[method, route, &status.to_string()])
+            .inc();
+        self.durations
+            .with_label_values(&[route])
+            .observe(took.as_secs_f64());
     }
 
     /// Counts the rows of a cleanup batch. `step` is `keys`, `bodies` or `deliveries`.
@@ -215,7 +245,9 @@ impl Metrics {
 
     /// Counts a finished or failed sweep of the cleaner.
     pub fn count_sweep(&self, done: bool) {
-        self.sweeps.with_label_values(&[if done { "done" } else { "failed" }]).inc();
+        self.sweeps
+            .with_label_values(&[if done { "done" } else { "failed" }])
+            .inc();
     }
 
     /// The names of the service's own metrics, including those without a value yet.
@@ -232,11 +264,20 @@ impl Metrics {
     pub fn render(&self) -> String {
         let now = (self.pool_now)();
         for (state, connections) in [("idle", now.idle), ("in_use", now.in_use), ("max", now.max)] {
-            self.pool.with_label_values(&[state]).set(connections.into());
+            self.pool
+                .with_label_values(&[state])
+                .set(connections.into());
         }
         let mut families = self.registry.gather();
-        families.extend(self.gauges.lock().unwrap_or_else(PoisonError::into_inner).gather());
-        TextEncoder::new().encode_to_string(&families).expect("every gathered family has a value")
+        families.extend(
+            self.gauges
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .gather(),
+        );
+        TextEncoder::new()
+            .encode_to_string(&families)
+            .expect("every gathered family has a value")
     }
 }
 
@@ -257,8 +298,15 @@ fn replay_ages() -> Histogram {
 }
 
 fn build_info() -> IntGauge {
-    let opts = Opts::new("orders_build_info", "Always 1. The labels identify the build.");
-    let info = IntGauge::with_opts(opts.const_label("version", VERSION).const_label("commit", COMMIT)).expect(VALID);
+    let opts = Opts::new(
+        "orders_build_info",
+        "Always 1. The labels identify the build.",
+    );
+    let info = IntGauge::with_opts(
+        opts.const_label("version", VERSION)
+            .const_label("commit", COMMIT),
+    )
+    .expect(VALID);
     info.set(1);
     info
 }
@@ -293,7 +341,11 @@ mod tests {
 
     #[test]
     fn counters_are_rendered_with_help_text() {
-        let metrics = Metrics::new(|| PoolConnections { idle: 5, in_use: 3, max: 8 });
+        let metrics = Metrics::new(|| PoolConnections {
+            idle: 5,
+            in_use: 3,
+            max: 8,
+        });
         metrics.count_command("orders.create", CommandOutcome::Executed);
         metrics.count_command("orders.create", CommandOutcome::Replayed);
         metrics.count_command("orders.create", CommandOutcome::Replayed);
@@ -310,7 +362,10 @@ mod tests {
             r#"orders_pool_connections{state="in_use"} 3"#,
             r#"orders_pool_connections{state="max"} 8"#,
         ] {
-            assert!(text.lines().any(|found| found == line), "{line}\nis not in\n{text}");
+            assert!(
+                text.lines().any(|found| found == line),
+                "{line}\nis not in\n{text}"
+            );
         }
     }
 
@@ -318,11 +373,22 @@ mod tests {
     fn the_pool_is_sampled_at_each_scrape() {
         let in_use = Arc::new(AtomicU32::new(1));
         let shared = Arc::clone(&in_use);
-        let now = move || PoolConnections { in_use: shared.load(Ordering::Relaxed), ..PoolConnections::default() };
+        let now = move || PoolConnections {
+            in_use: shared.load(Ordering::Relaxed),
+            ..PoolConnections::default()
+        };
         let metrics = Metrics::new(now);
-        assert!(metrics.render().contains(r#"orders_pool_connections{state="in_use"} 1"#));
+        assert!(
+            metrics
+                .render()
+                .contains(r#"orders_pool_connections{state="in_use"} 1"#)
+        );
         in_use.store(2, Ordering::Relaxed);
-        assert!(metrics.render().contains(r#"orders_pool_connections{state="in_use"} 2"#));
+        assert!(
+            metrics
+                .render()
+                .contains(r#"orders_pool_connections{state="in_use"} 2"#)
+        );
     }
 
     #[test]

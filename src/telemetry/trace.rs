@@ -26,19 +26,34 @@ impl Span {
     /// `traceparent` in `parent`, or a root if that is missing, invalid or of another trace.
     #[must_use]
     pub fn start(name: &'static str, kind: SpanKind, trace_id: &str, parent: Option<&str>) -> Span {
-        let Some(tracer) = export::tracer() else { return Span(None) };
-        let Ok(trace_id) = TraceId::from_hex(trace_id) else { return Span(None) };
-        let parent = parent.map(parse).filter(|parent| parent.span().span_context().trace_id() == trace_id);
+        let Some(tracer) = export::tracer() else {
+            return Span(None);
+        };
+        let Ok(trace_id) = TraceId::from_hex(trace_id) else {
+            return Span(None);
+        };
+        let parent = parent
+            .map(parse)
+            .filter(|parent| parent.span().span_context().trace_id() == trace_id);
         // For the id generator, in case this is a root.
         let _root_id = Context::new().with_value(trace_id).attach();
-        Span(Some(SpanBuilder::from_name(name).with_kind(kind).start_with_context(tracer, &parent.unwrap_or_default())))
+        Span(Some(
+            SpanBuilder::from_name(name)
+                .with_kind(kind)
+                .start_with_context(tracer, &parent.unwrap_or_default()),
+        ))
     }
 
     /// The `traceparent` for children of this span. `None` if tracing is off.
     #[must_use]
     pub fn traceparent(&self) -> Option<String> {
         let context = self.0.as_ref()?.span_context();
-        Some(format!("00-{}-{}-{:02x}", context.trace_id(), context.span_id(), u8::from(context.is_sampled())))
+        Some(format!(
+            "00-{}-{}-{:02x}",
+            context.trace_id(),
+            context.span_id(),
+            u8::from(context.is_sampled())
+        ))
     }
 
     /// Replaces the name.

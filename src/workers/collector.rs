@@ -38,13 +38,21 @@ const OTHER: &str = "other";
 const CHANNELS: usize = 2 * MAX_LABELS;
 
 /// The differences that raise only a warning. Those in status decide whether an order ships at all.
-const DIFFERENT_FIGURES: &[IssueCode] =
-    &[IssueCode::ShortDelivery, IssueCode::ExcessDelivery, IssueCode::NetSaleDiffers, IssueCode::PaymentDiffers];
+const DIFFERENT_FIGURES: &[IssueCode] = &[
+    IssueCode::ShortDelivery,
+    IssueCode::ExcessDelivery,
+    IssueCode::NetSaleDiffers,
+    IssueCode::PaymentDiffers,
+];
 
 /// Refreshes the gauges now and once a minute, until the future is dropped. They keep their values
 /// while the database is unavailable.
 pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
-    let collect = async || pool.run(read).await.map(|samples| metrics.set_gauges(&samples));
+    let collect = async || {
+        pool.run(read)
+            .await
+            .map(|samples| metrics.set_gauges(&samples))
+    };
     workers::every("metrics collector", INTERVAL, collect).await;
 }
 
@@ -56,70 +64,130 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
     for backlog in outbox::backlog(db)? {
         let labels = [names.of(&backlog.tenant_id), backlog.destination];
         samples.push(sample(&gauge::WAITING, labels.clone(), backlog.messages));
-        samples.extend(backlog.oldest.map(|oldest| sample(&gauge::OLDEST, labels, seconds(oldest))));
+        samples.extend(
+            backlog
+                .oldest
+                .map(|oldest| sample(&gauge::OLDEST, labels, seconds(oldest))),
+        );
     }
     let mut channels = Vec::new();
     let mut due = Vec::new();
     for tenant_id in &names.tenants {
         let found = channels::list(db, tenant_id, CHANNELS)?;
-        channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
+        channels.extend(
+            found
+                .into_iter()
+                .enumerate()
+                .map(|(rank, channel)| (rank, tenant_id, channel)),
+        );
         due.extend(oldest_due(db, tenant_id)?);
         samples.extend(books(db, tenant_id, &names.of(tenant_id))?);
         let tally = issues::tally(db, tenant_id, i64::MAX)?;
         let labels = [names.of(tenant_id)];
         samples.push(sample(&gauge::STUCK, labels.clone(), tally.count));
-        samples.push(sample(&gauge::STUCK_REFUNDS, labels.clone(), issues::count_refunds(db, tenant_id)?));
-        samples.extend(tally.oldest.map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))));
+        samples.push(sample(
+            &gauge::STUCK_REFUNDS,
+            labels.clone(),
+            issues::count_refunds(db, tenant_id)?,
+        ));
+        samples.extend(
+            tally
+                .oldest
+                .map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))),
+        );
     }
     for shop in shop::all(db)? {
         for (way, _, since) in shop.errors() {
-            let labels = [names.of(&shop.tenant_id), shop.channel.clone(), way.as_str().to_owned()];
+            let labels = [
+                names.of(&shop.tenant_id),
+                shop.channel.clone(),
+                way.as_str().to_owned(),
+            ];
             samples.push(sample(&gauge::SHOP_ERROR, labels, seconds(since)));
         }
     }
     for (tenant_id, destination, since, changed, why) in connection::unavailable(db)? {
         let why = why.map_or("unknown", Outcome::as_str).to_owned();
         let labels = [names.of(&tenant_id), destination, why];
-        samples.push(sample(&gauge::CIRCUIT_OPEN, labels, seconds(since.unwrap_or(changed))));
+        samples.push(sample(
+            &gauge::CIRCUIT_OPEN,
+            labels,
+            seconds(since.unwrap_or(changed)),
+        ));
     }
     for (tenant_id, until) in poll::progress(db)? {
-        samples.extend(until.map(|until| sample(&gauge::ERP_POLLED, [names.of(&tenant_id)], seconds(until))));
+        samples.extend(
+            until.map(|until| sample(&gauge::ERP_POLLED, [names.of(&tenant_id)], seconds(until))),
+        );
     }
     for sync in shop::stock_syncs::all(db)? {
         let labels = [names.of(&sync.tenant_id), sync.channel];
-        let synced_at = sync.synced_at.map_or(sync.enabled_at, |at| at.max(sync.enabled_at));
-        samples.push(sample(&gauge::STOCK_SYNCED, labels.clone(), seconds(synced_at)));
+        let synced_at = sync
+            .synced_at
+            .map_or(sync.enabled_at, |at| at.max(sync.enabled_at));
+        samples.push(sample(
+            &gauge::STOCK_SYNCED,
+            labels.clone(),
+            seconds(synced_at),
+        ));
         samples.push(sample(&gauge::STOCK_LOST, labels, sync.lost_responses));
     }
     // Every tenant's first channel gets a label before any tenant's second.
     channels.sort_by_key(|(rank, ..)| *rank);
     for (index, (_, tenant_id, channel)) in channels.into_iter().enumerate() {
         let last = channels::last_order(db, tenant_id, &channel)?;
-        let labels = [names.of(tenant_id), if index < MAX_LABELS { channel } else { OTHER.to_owned() }];
+        let labels = [
+            names.of(tenant_id),
+            if index < MAX_LABELS {
+                channel
+            } else {
+                OTHER.to_owned()
+            },
+        ];
         samples.extend(last.map(|at| sample(&gauge::LAST_ORDER, labels, seconds(at))));
     }
-    samples.extend(due.into_iter().min().map(|due| sample(&gauge::OLDEST_DUE, [], seconds(due))));
+    samples.extend(
+        due.into_iter()
+            .min()
+            .map(|due| sample(&gauge::OLDEST_DUE, [], seconds(due))),
+    );
     Ok(samples)
 }
 
 /// The differences, verdicts and debts of a tenant with this label.
 fn books(db: &mut Db, tenant_id: &TenantId, tenant: &str) -> Result<Vec<Sample>, DbError> {
     let differences = issues::stored::count_only(db, tenant_id, DIFFERENT_FIGURES)?;
-    let mut samples = vec![sample(&gauge::STUCK_DIFFERENCES, [tenant.to_owned()], differences)];
+    let mut samples = vec![sample(
+        &gauge::STUCK_DIFFERENCES,
+        [tenant.to_owned()],
+        differences,
+    )];
     for (verdict, count) in verdicts::counts(db, tenant_id)?.by_verdict() {
-        samples.push(sample(&gauge::VERDICTS, [tenant, verdict.as_str()].map(str::to_owned), count));
+        samples.push(sample(
+            &gauge::VERDICTS,
+            [tenant, verdict.as_str()].map(str::to_owned),
+            count,
+        ));
     }
     for total in debts::totals(db, tenant_id)? {
         for (to, amount) in [("customers", total.to_customers), ("shop", total.to_shop)] {
             let labels = [tenant, total.currency.code(), to].map(str::to_owned);
-            samples.push(sample(&gauge::OWED, labels, debts::minor_units(amount, total.currency.minor_digits())));
+            samples.push(sample(
+                &gauge::OWED,
+                labels,
+                debts::minor_units(amount, total.currency.minor_digits()),
+            ));
         }
     }
     Ok(samples)
 }
 
 fn sample<const N: usize>(gauge: &'static Gauge, labels: [String; N], value: i64) -> Sample {
-    Sample { gauge, labels: labels.into(), value }
+    Sample {
+        gauge,
+        labels: labels.into(),
+        value,
+    }
 }
 
 fn seconds(instant: db::Timestamp) -> i64 {
@@ -144,7 +212,11 @@ impl TenantLabels {
 
     /// A tenant's label value.
     fn of(&self, tenant_id: &TenantId) -> String {
-        if self.named.contains(tenant_id) { tenant_id.to_string() } else { OTHER.to_owned() }
+        if self.named.contains(tenant_id) {
+            tenant_id.to_string()
+        } else {
+            OTHER.to_owned()
+        }
     }
 }
 

@@ -102,7 +102,11 @@ impl ErpPoller {
     /// A poller on this database.
     #[must_use]
     pub fn new(config: &Config, pools: &Pools, service: Arc<Service>) -> ErpPoller {
-        let gateways = Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private);
+        let gateways = Gateways::new(
+            config.secrets.clone(),
+            config.erp_timeout,
+            config.erp_allow_private,
+        );
         ErpPoller {
             pools: pools.for_background(),
             service,
@@ -115,7 +119,14 @@ impl ErpPoller {
     /// Polls until the future is dropped. A slow ERP holds up no other.
     pub async fn run(self) {
         let poll = async |erp: Connection| self.poll(erp).await;
-        workers::keyed("ERP poll", TICK, async || self.due().await, |erp| erp.tenant_id.to_string(), poll).await;
+        workers::keyed(
+            "ERP poll",
+            TICK,
+            async || self.due().await,
+            |erp| erp.tenant_id.to_string(),
+            poll,
+        )
+        .await;
     }
 
     /// Polls each ERP that is due, once.
@@ -128,8 +139,11 @@ impl ErpPoller {
 
     async fn due(&self) -> Result<Vec<Connection>, DbError> {
         let due = |db: &mut Db| {
-            let kinds: Vec<&str> =
-                connectors::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
+            let kinds: Vec<&str> = connectors::drivers()
+                .iter()
+                .filter(|kind| kind.is_polled())
+                .map(|kind| kind.name())
+                .collect();
             poll::due(db, &kinds)
         };
         self.pools.reads.run(due).await
@@ -137,24 +151,52 @@ impl ErpPoller {
 
     async fn poll(&self, erp: Connection) -> Result<(), DbError> {
         let due = erp.clone();
-        let Some((since, now)) = self.pools.writes.run(move |db| poll::begin(db, &due)).await? else {
+        let Some((since, now)) = self
+            .pools
+            .writes
+            .run(move |db| poll::begin(db, &due))
+            .await?
+        else {
             return Ok(());
         };
-        let unfinished = || self.unfinished.lock().unwrap_or_else(PoisonError::into_inner);
+        let unfinished = || {
+            self.unfinished
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
         let list = (erp.created_at, since);
-        let known =
-            unfinished().remove(&erp.tenant_id).filter(|known| known.list == list && known.failures < PAGE_TRIES);
-        let top = Progress { list, began: now, after: 0, failures: 0, only_missed: false };
+        let known = unfinished()
+            .remove(&erp.tenant_id)
+            .filter(|known| known.list == list && known.failures < PAGE_TRIES);
+        let top = Progress {
+            list,
+            began: now,
+            after: 0,
+            failures: 0,
+            only_missed: false,
+        };
         let mut progress = known.unwrap_or(top);
-        let poll_error = Box::pin(self.sync_changes(&erp, since - OVERLAP, &mut progress)).await.err();
-        let poll_error =
-            poll_error.map(|error| format!("Cannot fetch shipments and cancellations from the ERP: {error}"));
+        let poll_error = Box::pin(self.sync_changes(&erp, since - OVERLAP, &mut progress))
+            .await
+            .err();
+        let poll_error = poll_error
+            .map(|error| format!("Cannot fetch shipments and cancellations from the ERP: {error}"));
         if let (Some(poll_error), None) = (&poll_error, &erp.poll_error) {
             log::warn!(tenant = erp.tenant_id.as_str(), reason = poll_error.as_str(); "ERP poll failed");
         }
-        let until = if poll_error.is_some() { since } else { progress.began };
+        let until = if poll_error.is_some() {
+            since
+        } else {
+            progress.began
+        };
         if poll_error.is_some() && progress.after > 0 {
-            unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
+            unfinished().insert(
+                erp.tenant_id.clone(),
+                Progress {
+                    failures: progress.failures + 1,
+                    ..progress
+                },
+            );
         }
         let poll_error = match poll_error {
             None if connectors::reports_books(&erp) => {
@@ -164,11 +206,21 @@ impl ErpPoller {
             other => other,
         };
         let polled = erp.clone();
-        self.pools.writes.run(move |db| poll::end(db, &polled, since, until, poll_error.as_deref())).await?;
+        self.pools
+            .writes
+            .run(move |db| poll::end(db, &polled, since, until, poll_error.as_deref()))
+            .await?;
         if since.hour() != until.hour() {
             // The next hourly polls cover this period, too.
-            if let Err(error) =
-                Box::pin(self.sync_changes(&erp, since - LATE, &mut Progress { only_missed: true, ..top })).await
+            if let Err(error) = Box::pin(self.sync_changes(
+                &erp,
+                since - LATE,
+                &mut Progress {
+                    only_missed: true,
+                    ..top
+                },
+            ))
+            .await
             {
                 log::warn!(tenant = erp.tenant_id.as_str(), error:%; "the hourly poll for missed shipments failed");
             }
@@ -176,19 +228,45 @@ impl ErpPoller {
         Ok(())
     }
 
-    async fn sync_changes(&self, erp: &Connection, since: Timestamp, progress: &mut Progress) -> Result<(), String> {
-        let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
+    async fn sync_changes(
+        &self,
+        erp: &Connection,
+        since: Timestamp,
+        progress: &mut Progress,
+    ) -> Result<(), String> {
+        let gateway = self
+            .gateways
+            .open(erp)
+            .map_err(|failure| failure.to_string())?;
         for _ in 0..MAX_PAGES {
-            let read_at = self.pools.reads.run(Db::now).await.map_err(|error| error.to_string())?;
-            let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
-            progress.began = page.erp_time.map_or(progress.began, |erp_time| erp_time.min(progress.began));
+            let read_at = self
+                .pools
+                .reads
+                .run(Db::now)
+                .await
+                .map_err(|error| error.to_string())?;
+            let page = gateway
+                .changes(since, progress.after)
+                .await
+                .map_err(|failure| failure.to_string())?;
+            progress.began = page
+                .erp_time
+                .map_or(progress.began, |erp_time| erp_time.min(progress.began));
             for sale in page.sales {
-                self.sync_sale(erp, &sale.reference, Some(&sale), read_at, progress.only_missed)
-                    .await
-                    .map_err(|problem| problem.detail)?;
+                self.sync_sale(
+                    erp,
+                    &sale.reference,
+                    Some(&sale),
+                    read_at,
+                    progress.only_missed,
+                )
+                .await
+                .map_err(|problem| problem.detail)?;
             }
             match page.next {
-                Some(next) if next > progress.after => (progress.after, progress.failures) = (next, 0),
+                Some(next) if next > progress.after => {
+                    (progress.after, progress.failures) = (next, 0)
+                }
                 Some(_) => break,
                 None => return Ok(()),
             }
@@ -198,8 +276,14 @@ impl ErpPoller {
 
     /// Checks the orders that have changed here, have never been checked, or have their daily turn.
     async fn check_due(&self, erp: &Connection, now: Timestamp) -> Result<(), String> {
-        let scheduled = || self.scheduled.lock().unwrap_or_else(PoisonError::into_inner);
-        let since = scheduled().get(&erp.tenant_id).map_or(now - RECENT, |until| now.min(*until));
+        let scheduled = || {
+            self.scheduled
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let since = scheduled()
+            .get(&erp.tenant_id)
+            .map_or(now - RECENT, |until| now.min(*until));
         let tenant_id = erp.tenant_id.clone();
         let find_due = move |db: &mut Db| {
             // More than one poll checks, so that the queue is empty only when the first pass has ended.
@@ -207,15 +291,36 @@ impl ErpPoller {
             let now = db.now()?;
             Ok((until, order_check::due(db, &tenant_id, now, MAX_DUE)?))
         };
-        let (until, due) = self.pools.writes.run(find_due).await.map_err(|error: DbError| error.to_string())?;
-        scheduled().insert(erp.tenant_id.clone(), until.unwrap_or(now).min(now - OVERLAP));
-        let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
+        let (until, due) = self
+            .pools
+            .writes
+            .run(find_due)
+            .await
+            .map_err(|error: DbError| error.to_string())?;
+        scheduled().insert(
+            erp.tenant_id.clone(),
+            until.unwrap_or(now).min(now - OVERLAP),
+        );
+        let gateway = self
+            .gateways
+            .open(erp)
+            .map_err(|failure| failure.to_string())?;
         for references in due.chunks(PAGE) {
-            let read_at = self.pools.reads.run(Db::now).await.map_err(|error| error.to_string())?;
-            let sales = gateway.sales(references).await.map_err(|failure| failure.to_string())?;
+            let read_at = self
+                .pools
+                .reads
+                .run(Db::now)
+                .await
+                .map_err(|error| error.to_string())?;
+            let sales = gateway
+                .sales(references)
+                .await
+                .map_err(|failure| failure.to_string())?;
             for reference in references {
                 let sale = sales.iter().find(|sale| sale.reference == *reference);
-                self.sync_sale(erp, reference, sale, read_at, true).await.map_err(|problem| problem.detail)?;
+                self.sync_sale(erp, reference, sale, read_at, true)
+                    .await
+                    .map_err(|problem| problem.detail)?;
             }
         }
         Ok(())
@@ -232,12 +337,24 @@ impl ErpPoller {
     ) -> Result<(), Problem> {
         let connection = erp.clone();
         let reference = reference.to_owned();
-        let load = move |db: &mut Db| Ok(Ours::load(db, &connection, &reference, read_at)?.map(Box::new));
-        let ours = self.pools.reads.run(load).await.map_err(|error: DbError| error.problem(""))?;
+        let load =
+            move |db: &mut Db| Ok(Ours::load(db, &connection, &reference, read_at)?.map(Box::new));
+        let ours = self
+            .pools
+            .reads
+            .run(load)
+            .await
+            .map_err(|error: DbError| error.problem(""))?;
         // Sales that match no order are reported by `erp reconcile`.
         let Some(ours) = ours else { return Ok(()) };
-        let actions = sale.map(|sale| plan::plan(sale, &ours.facts)).unwrap_or_default();
-        let comparison = if sale.is_some() { plan::comparison(&actions).cloned() } else { ours.without_sale(erp) };
+        let actions = sale
+            .map(|sale| plan::plan(sale, &ours.facts))
+            .unwrap_or_default();
+        let comparison = if sale.is_some() {
+            plan::comparison(&actions).cloned()
+        } else {
+            ours.without_sale(erp)
+        };
         let mut raised = Vec::new();
         for action in actions {
             raised.extend(Box::pin(self.perform(erp, &ours, action, only_missed)).await?);
@@ -248,7 +365,11 @@ impl ErpPoller {
         let connection = erp.clone();
         let retention = self.service.retention;
         let store = move |db: &mut Db| ours.store(db, &connection, raised, comparison, retention);
-        self.pools.writes.run(store).await.map_err(|error| error.problem(""))
+        self.pools
+            .writes
+            .run(store)
+            .await
+            .map_err(|error| error.problem(""))
     }
 
     /// Returns the issue that the action is or leads to.
@@ -265,13 +386,23 @@ impl ErpPoller {
             ..CommandRequest::default()
         };
         // What happens again after a reopening needs a new key, and is a new issue.
-        let life = row.reopened_version.map(|version| format!("-{version}")).unwrap_or_default();
+        let life = row
+            .reopened_version
+            .map(|version| format!("-{version}"))
+            .unwrap_or_default();
         let (number, rejection) = match action {
-            Action::Raise(issue) if issue.subject.is_empty() => return Ok(Some(issue.subject(&life))),
+            Action::Raise(issue) if issue.subject.is_empty() => {
+                return Ok(Some(issue.subject(&life)));
+            }
             Action::Raise(issue) => return Ok(Some(issue)),
             Action::Compare(_) => return Ok(None),
             Action::Cancel => {
-                self.submit::<CancelledAtErp>(erp, &format!("{order_id}:cancelled{life}"), of_order).await?;
+                self.submit::<CancelledAtErp>(
+                    erp,
+                    &format!("{order_id}:cancelled{life}"),
+                    of_order,
+                )
+                .await?;
                 return Ok(None);
             }
             Action::Return(returns) => {
@@ -279,38 +410,64 @@ impl ErpPoller {
                 return Ok(None);
             }
             Action::Fulfil => {
-                self.submit::<FulfilOrder>(erp, &format!("{order_id}:fulfilled-{}", row.version), of_order).await?;
+                self.submit::<FulfilOrder>(
+                    erp,
+                    &format!("{order_id}:fulfilled-{}", row.version),
+                    of_order,
+                )
+                .await?;
                 return Ok(None);
             }
             Action::Ship(shipment) => {
                 let request = with_body(&shipment.to_json());
                 let number = shipment.external_shipment_id;
-                let rejection = self.submit::<CreateShipment>(erp, &format!("{order_id}:{number}"), request).await?;
+                let rejection = self
+                    .submit::<CreateShipment>(erp, &format!("{order_id}:{number}"), request)
+                    .await?;
                 (number, rejection)
             }
             Action::Track(number, tracking) => {
-                let Some(known) = shipments.iter().find(|known| known.external_shipment_id == number) else {
+                let Some(known) = shipments
+                    .iter()
+                    .find(|known| known.external_shipment_id == number)
+                else {
                     return Ok(None);
                 };
-                (number, self.track(erp, known, &tracking, only_missed).await?)
+                (
+                    number,
+                    self.track(erp, known, &tracking, only_missed).await?,
+                )
             }
         };
-        let issue = Issue::new(IssueCode::ParcelNotRecorded).subject(&number).value(&number);
+        let issue = Issue::new(IssueCode::ParcelNotRecorded)
+            .subject(&number)
+            .value(&number);
         Ok(rejection.map(|reason| issue.detail(&reason)))
     }
 
     /// The figures are absolute and cause no message, so they need no idempotency key.
-    async fn record_returns(&self, erp: &Connection, order_id: OrderId, returns: Returns) -> Result<(), Problem> {
+    async fn record_returns(
+        &self,
+        erp: &Connection,
+        order_id: OrderId,
+        returns: Returns,
+    ) -> Result<(), Problem> {
         let tenant_id = erp.tenant_id.clone();
         let store = move |db: &mut Db| {
             db.transaction(db::LOCK_WAIT, |db| {
-                let Some(order) = order::lock(db, &tenant_id, &order_id)? else { return Ok(()) };
+                let Some(order) = order::lock(db, &tenant_id, &order_id)? else {
+                    return Ok(());
+                };
                 let now = db.now()?;
                 Update::if_current(db, &tenant_id, &order, Event::Returned(returns))?
                     .map_or(Ok(()), |update| update.save(db, now))
             })
         };
-        self.pools.writes.run(store).await.map_err(|error| error.problem(""))
+        self.pools
+            .writes
+            .run(store)
+            .await
+            .map_err(|error| error.problem(""))
     }
 
     async fn track(
@@ -325,10 +482,16 @@ impl ErpPoller {
             return Ok(None);
         }
         let parameters = vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())];
-        let request = CommandRequest { parameters, ..with_body(&tracking.to_json()) };
+        let request = CommandRequest {
+            parameters,
+            ..with_body(&tracking.to_json())
+        };
         // The time of the last change gives a new key to a tracking number that was reverted.
         let changed = known.updated_at.and_utc().timestamp_micros();
-        let name = format!("{}:{}:{changed}", known.order_id, known.external_shipment_id);
+        let name = format!(
+            "{}:{}:{changed}",
+            known.order_id, known.external_shipment_id
+        );
         self.submit::<PutShipment>(erp, &name, request).await
     }
 
@@ -342,12 +505,28 @@ impl ErpPoller {
         request: CommandRequest,
     ) -> Result<Option<String>, Problem> {
         let tenant_id = erp.tenant_id.clone();
-        let principal = self.pools.writes.run(move |db| internal::of_client(db, &tenant_id, CLIENT, SCOPES)).await;
+        let principal = self
+            .pools
+            .writes
+            .run(move |db| internal::of_client(db, &tenant_id, CLIENT, SCOPES))
+            .await;
         let principal = principal.map_err(|error| error.problem(""))?;
-        let digest = Sha256::new().chain_update(name).chain_update(&request.body).finalize();
-        let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();
-        let key = IdempotencyKey::from_headers(&[format!("{name}:{}", hex::encode(&digest[..4])).as_bytes()])?;
-        let request = CommandRequest { trace_id: uuid::Uuid::new_v4().simple().to_string(), ..request };
+        let digest = Sha256::new()
+            .chain_update(name)
+            .chain_update(&request.body)
+            .finalize();
+        let name: String = name
+            .chars()
+            .filter(char::is_ascii_graphic)
+            .take(200)
+            .collect();
+        let key = IdempotencyKey::from_headers(&[
+            format!("{name}:{}", hex::encode(&digest[..4])).as_bytes()
+        ])?;
+        let request = CommandRequest {
+            trace_id: uuid::Uuid::new_v4().simple().to_string(),
+            ..request
+        };
         let rejection = match self.service.submit::<C>(&principal, &key, request).await? {
             // A command that had succeeded would not be planned again.
             Outcome::Expired(_) => return Ok(Some("It was rejected earlier.".to_owned())),
@@ -357,10 +536,15 @@ impl ErpPoller {
             }),
         };
         // After a duplicate, another process has recorded the parcel.
-        Ok(rejection.filter(|rejection| rejection.code != Code::DuplicateShipment).map(|rejection| rejection.detail))
+        Ok(rejection
+            .filter(|rejection| rejection.code != Code::DuplicateShipment)
+            .map(|rejection| rejection.detail))
     }
 }
 
 fn with_body(body: &impl ToString) -> CommandRequest {
-    CommandRequest { body: body.to_string().into(), ..CommandRequest::default() }
+    CommandRequest {
+        body: body.to_string().into(),
+        ..CommandRequest::default()
+    }
 }

@@ -72,46 +72,86 @@ impl Inbox {
     /// Runs until the future is dropped, which is safe at any point. A slow shop holds up no other.
     pub async fn run(self) {
         self.had_outage.store(true, Ordering::Relaxed);
-        let with_events_due = async || self.with_events_due().await.map_err(|error| error.to_string());
-        let process = async |shop: Shop| self.process_shop(&shop).await.map_err(|problem| problem.detail);
+        let with_events_due = async || {
+            self.with_events_due()
+                .await
+                .map_err(|error| error.to_string())
+        };
+        let process = async |shop: Shop| {
+            self.process_shop(&shop)
+                .await
+                .map_err(|problem| problem.detail)
+        };
         let poll = async |shop: Shop| self.poll_shop(&shop).await;
         tokio::join!(
             workers::keyed("inbox", self.tick, with_events_due, Shop::name, process),
-            workers::keyed("shop poll", POLL_TICK, async || self.with_poll_due().await, Shop::name, poll),
-            workers::every("issue recheck", RECHECK_TICK, async || self.recheck_once().await),
+            workers::keyed(
+                "shop poll",
+                POLL_TICK,
+                async || self.with_poll_due().await,
+                Shop::name,
+                poll
+            ),
+            workers::every("issue recheck", RECHECK_TICK, async || self
+                .recheck_once()
+                .await),
         );
     }
 
     /// Processes the events that are due, of all shops.
     pub async fn process_once(&self) -> Result<(), Problem> {
-        let shops = self.with_events_due().await.map_err(|error| error.problem(""))?;
-        join_all(shops.iter().map(|shop| self.process_shop(shop))).await.into_iter().collect()
+        let shops = self
+            .with_events_due()
+            .await
+            .map_err(|error| error.problem(""))?;
+        join_all(shops.iter().map(|shop| self.process_shop(shop)))
+            .await
+            .into_iter()
+            .collect()
     }
 
     /// Polls the shops that are due.
     pub async fn poll_once(&self) -> Result<(), DbError> {
         let shops = self.with_poll_due().await?;
-        join_all(shops.iter().map(|shop| self.poll_shop(shop))).await.into_iter().collect()
+        join_all(shops.iter().map(|shop| self.poll_shop(shop)))
+            .await
+            .into_iter()
+            .collect()
     }
 
     /// Queues a recheck of each order that has changed here since its issues were raised.
     pub async fn recheck_once(&self) -> Result<(), DbError> {
         let changed = self.pools.reads.run(issues::changed_orders).await?;
         for key in changed {
-            self.pools.writes.run(move |db| issues::recheck(db, &key)).await?;
+            self.pools
+                .writes
+                .run(move |db| issues::recheck(db, &key))
+                .await?;
         }
         Ok(())
     }
 
     async fn with_events_due(&self) -> Result<Vec<Shop>, DbError> {
-        self.pools.reads.run(shop::with_events_due).await.inspect_err(|_| self.note_outage())
+        self.pools
+            .reads
+            .run(shop::with_events_due)
+            .await
+            .inspect_err(|_| self.note_outage())
     }
 
     async fn with_poll_due(&self) -> Result<Vec<Shop>, DbError> {
         if self.had_outage.swap(false, Ordering::Relaxed) {
-            self.pools.writes.run(|db| shop::make_due(db, None)).await.inspect_err(|_| self.note_outage())?;
+            self.pools
+                .writes
+                .run(|db| shop::make_due(db, None))
+                .await
+                .inspect_err(|_| self.note_outage())?;
         }
-        self.pools.reads.run(shop::with_poll_due).await.inspect_err(|_| self.note_outage())
+        self.pools
+            .reads
+            .run(shop::with_poll_due)
+            .await
+            .inspect_err(|_| self.note_outage())
     }
 
     /// Shops do not retry webhooks, so all of them are polled as soon as the database is back.
@@ -161,7 +201,10 @@ impl ShopApis {
     /// For work that cannot resume where a rate limit has stopped it.
     #[must_use]
     pub fn waiting_for_rate_limits(self) -> ShopApis {
-        ShopApis { waits_for_rate_limit: true, ..self }
+        ShopApis {
+            waits_for_rate_limit: true,
+            ..self
+        }
     }
 
     /// The client of a shop that has a URL. It does not contact the shop.
@@ -181,7 +224,10 @@ impl ShopApis {
 fn connector_of(shop: &Shop) -> Result<&'static dyn ShopConnector, ShopError> {
     connectors::shop(&shop.kind).ok_or_else(|| ShopError {
         kind: ShopErrorKind::Misconfigured,
-        message: format!("this build has no connector for shops of the kind '{}'", shop.kind),
+        message: format!(
+            "this build has no connector for shops of the kind '{}'",
+            shop.kind
+        ),
     })
 }
 
@@ -192,13 +238,17 @@ pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
     if needs_key {
         shop.key_hash = internal::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
     }
-    let settings_changed =
-        shop::find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|old| old.settings != shop.settings);
+    let settings_changed = shop::find(db, &shop.tenant_id, &shop.channel)?
+        .is_some_and(|old| old.settings != shop.settings);
     if settings_changed {
         shop.reading_changed_at = Some(db.now()?);
     }
     db.transaction(LOCK_WAIT, |db| {
         shop::replace(db, &shop)?;
-        if needs_key || settings_changed { issues::recheck_shop(db, &shop) } else { Ok(()) }
+        if needs_key || settings_changed {
+            issues::recheck_shop(db, &shop)
+        } else {
+            Ok(())
+        }
     })
 }

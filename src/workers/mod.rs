@@ -23,7 +23,11 @@ pub mod retention;
 pub mod stock_sync;
 
 /// Runs `work` now, and again `interval` after each run has ended, until the future is dropped.
-pub async fn every<E: Display>(name: &str, interval: Duration, mut work: impl AsyncFnMut() -> Result<(), E>) {
+pub async fn every<E: Display>(
+    name: &str,
+    interval: Duration,
+    mut work: impl AsyncFnMut() -> Result<(), E>,
+) {
     loop {
         if let Err(error) = work().await {
             log::warn!(worker = name, error:%; "background work failed and will be retried");
@@ -44,7 +48,15 @@ pub async fn keyed<T, E: Display>(
     key: fn(&T) -> String,
     work: impl AsyncFn(T) -> Result<(), E>,
 ) {
-    keyed_until(pending(), name, async || tokio::time::sleep(interval).await, due, key, work).await;
+    keyed_until(
+        pending(),
+        name,
+        async || tokio::time::sleep(interval).await,
+        due,
+        key,
+        work,
+    )
+    .await;
 }
 
 /// Like [`keyed`], but awaits `pause` between two polls. It stops polling when `stop` resolves, and
@@ -66,8 +78,12 @@ pub async fn keyed_until<T, E: Display>(
     let run = async |key: String, item: T| {
         match AssertUnwindSafe(Box::pin(work(item))).catch_unwind().await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => log::warn!(worker = name, key:%, error:%; "background work failed and will be retried"),
-            Err(_) => log::error!(worker = name, key:%; "background work panicked and will be retried"),
+            Ok(Err(error)) => {
+                log::warn!(worker = name, key:%, error:%; "background work failed and will be retried")
+            }
+            Err(_) => {
+                log::error!(worker = name, key:%; "background work panicked and will be retried")
+            }
         }
         key
     };
@@ -127,7 +143,11 @@ mod tests {
         };
         let after_item_0 = async {
             while started.recv().await != Some(0) {}
-            [started.recv().await, started.recv().await, started.recv().await]
+            [
+                started.recv().await,
+                started.recv().await,
+                started.recv().await,
+            ]
         };
         tokio::select! {
             () = keyed("test", INTERVAL, async || Ok(vec![0, 1]), u8::to_string, work) => panic!("the loop ended"),
@@ -150,7 +170,15 @@ mod tests {
             started.notified().await;
             stopped.notify_one();
         };
-        keyed_until(stop, "test", pending::<()>, async || Ok(vec![7]), u8::to_string, work).await;
+        keyed_until(
+            stop,
+            "test",
+            pending::<()>,
+            async || Ok(vec![7]),
+            u8::to_string,
+            work,
+        )
+        .await;
         assert_eq!(finished.try_recv(), Ok(7));
     }
 }

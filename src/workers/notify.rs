@@ -79,30 +79,48 @@ impl Notifier {
     async fn check(&self, recipient: Recipient) -> Result<(), DbError> {
         // The claim outlasts the attempt, so that no other process sends the same notification.
         let hold = self.timeout + CHECK_INTERVAL;
-        let claimed = self.pools.writes.run(move |db| recipients::claim(db, &recipient, hold)).await?;
-        let Some(mut recipient) = claimed else { return Ok(()) };
+        let claimed = self
+            .pools
+            .writes
+            .run(move |db| recipients::claim(db, &recipient, hold))
+            .await?;
+        let Some(mut recipient) = claimed else {
+            return Ok(());
+        };
         let tenant_id = recipient.tenant_id.clone();
         let delay = self.delay;
-        let (facts, mail) = self.pools.reads.run(move |db| read(db, &tenant_id, delay)).await?;
+        let (facts, mail) = self
+            .pools
+            .reads
+            .run(move |db| read(db, &tenant_id, delay))
+            .await?;
 
         // A value that this version cannot read at worst repeats a notification.
         let known: Announced = serde_json::from_str(&recipient.announced).unwrap_or_default();
         let mut pause = CHECK_INTERVAL.min(self.interval);
         if let Some((notification, announced)) = plan::plan(&known, &facts) {
-            let sent = Box::pin(self.send(&recipient, mail.as_ref(), &notification, facts.now)).await;
+            let sent =
+                Box::pin(self.send(&recipient, mail.as_ref(), &notification, facts.now)).await;
             // Retry soon only if nothing was sent: it could arrive twice, or lock the account.
-            if !sent.as_ref().is_err_and(|failure| failure.kind() == FailureKind::NotSent) {
+            if !sent
+                .as_ref()
+                .is_err_and(|failure| failure.kind() == FailureKind::NotSent)
+            {
                 pause = self.interval;
             }
             recipient.error = sent.err().map(|failure| failure.to_string());
             if let Some(reason) = &recipient.error {
                 log::warn!(tenant = recipient.tenant_id.as_str(), reason = reason.as_str(); "notification failed");
             } else {
-                recipient.announced = serde_json::to_string(&announced).expect("it always serialises to JSON");
+                recipient.announced =
+                    serde_json::to_string(&announced).expect("it always serialises to JSON");
                 recipient.sent_at = Some(facts.now);
             }
         }
-        self.pools.writes.run(move |db| recipients::release(db, &recipient, pause)).await
+        self.pools
+            .writes
+            .run(move |db| recipients::release(db, &recipient, pause))
+            .await
     }
 
     /// Sends one notification. `mail` is the tenant's mail connection, which is used even while it
@@ -116,46 +134,85 @@ impl Notifier {
     ) -> Result<(), Failure> {
         let subject = format!("[{}] {}", recipient.tenant_id, notification.subject);
         let paragraphs = notification.paragraphs.iter().chain(&recipient.desk_url);
-        let text = paragraphs.map(String::as_str).collect::<Vec<_>>().join("\n\n");
+        let text = paragraphs
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join("\n\n");
         match recipient.channel {
             Channel::Email => {
-                let no_server = || Failure::Misconfigured("the tenant has no mail server; see 'mail set'".to_owned());
-                let mailer = self.mailers.open(mail.filter(|mail| mail.kind == SMTP).ok_or_else(no_server)?)?;
+                let no_server = || {
+                    Failure::Misconfigured(
+                        "the tenant has no mail server; see 'mail set'".to_owned(),
+                    )
+                };
+                let mailer = self.mailers.open(
+                    mail.filter(|mail| mail.kind == SMTP)
+                        .ok_or_else(no_server)?,
+                )?;
                 let id = format!("ntf_{}", uuid::Uuid::now_v7().simple());
                 let email = Email::new(&id, &recipient.address, &subject, &text, now)?;
-                mailer.send(&email, Instant::now() + self.timeout, || ()).await.map(drop)
+                mailer
+                    .send(&email, Instant::now() + self.timeout, || ())
+                    .await
+                    .map(drop)
             }
-            Channel::Webhook => self.post(&recipient.address, &format!("{subject}\n\n{text}")).await,
+            Channel::Webhook => {
+                self.post(&recipient.address, &format!("{subject}\n\n{text}"))
+                    .await
+            }
         }
     }
 
     /// Posts to the incoming webhook whose URL is in the variable `name`.
     async fn post(&self, name: &str, text: &str) -> Result<(), Failure> {
-        let url = self.secrets.get(name).ok_or_else(|| Failure::Misconfigured(format!("{name} is not set")))?;
+        let url = self
+            .secrets
+            .get(name)
+            .ok_or_else(|| Failure::Misconfigured(format!("{name} is not set")))?;
         // Slack reads these three as markup, and an ERP's error must not ping a channel.
-        let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        let text = text
+            .replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;");
         let request = Request::new("POST", self.client.check(url.trim())?)
             .header("content-type", "application/json")
             .body(serde_json::json!({ "text": text }).to_string());
-        let response = self.client.with_peer(Peer::Chat).send(request).await.map_err(|failure| {
-            let detail = failure.to_string();
-            if failure.kind() == FailureKind::NotSent {
-                Failure::NotDelivered(detail)
-            } else {
-                Failure::Unknown(detail)
-            }
-        })?;
+        let response = self
+            .client
+            .with_peer(Peer::Chat)
+            .send(request)
+            .await
+            .map_err(|failure| {
+                let detail = failure.to_string();
+                if failure.kind() == FailureKind::NotSent {
+                    Failure::NotDelivered(detail)
+                } else {
+                    Failure::Unknown(detail)
+                }
+            })?;
         if (200..300).contains(&response.status) {
             return Ok(());
         }
         // An error page may quote the URL, which is a secret.
-        let reason = if response.body.contains('/') { String::new() } else { shortened(&response.body) };
-        Err(Failure::Rejected(format!("the webhook returned {} {reason}", response.status).trim_end().to_owned()))
+        let reason = if response.body.contains('/') {
+            String::new()
+        } else {
+            shortened(&response.body)
+        };
+        Err(Failure::Rejected(
+            format!("the webhook returned {} {reason}", response.status)
+                .trim_end()
+                .to_owned(),
+        ))
     }
 }
 
 /// The tenant's state, and its mail connection.
-fn read(db: &mut Db, tenant_id: &TenantId, delay: Duration) -> Result<(Facts, Option<Connection>), DbError> {
+fn read(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    delay: Duration,
+) -> Result<(Facts, Option<Connection>), DbError> {
     db.snapshot(|db| {
         let now = db.now()?;
         let facts = Facts {

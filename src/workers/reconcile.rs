@@ -12,7 +12,9 @@ use std::collections::HashSet;
 
 use futures_util::future::join_all;
 
-use crate::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification};
+use crate::connectors::{
+    Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification,
+};
 use crate::db::{self, DbError, Pool};
 use crate::id::{OrderId, TenantId};
 use crate::order::ledger;
@@ -109,7 +111,9 @@ impl Summary {
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
     /// The ERP supports neither listing nor lookup.
-    #[error("this ERP can neither list its orders nor look one up, so there is nothing to compare with")]
+    #[error(
+        "this ERP can neither list its orders nor look one up, so there is nothing to compare with"
+    )]
     NothingToCompare,
     /// Listing failed, or too many lookups did.
     #[error("the comparison stopped: {0}")]
@@ -120,7 +124,10 @@ pub enum ReconcileError {
 }
 
 /// Reconciles the orders of one tenant.
-#[allow(missing_debug_implementations, reason = "the pool and the gateway have no Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "the pool and the gateway have no Debug"
+)]
 pub struct Reconciler {
     pool: Pool,
     gateway: Box<dyn Gateway>,
@@ -145,7 +152,14 @@ impl Reconciler {
     ) -> Reconciler {
         let trace_id = uuid::Uuid::new_v4().simple().to_string();
         let parallel = usize::try_from(parallel).unwrap_or(usize::MAX).max(1);
-        Reconciler { pool, gateway, tenant_id: tenant_id.clone(), since, parallel, trace_id }
+        Reconciler {
+            pool,
+            gateway,
+            tenant_id: tenant_id.clone(),
+            since,
+            parallel,
+            trace_id,
+        }
     }
 
     /// Compares the orders, and passes progress and findings to `on_event`. With `fix`, orders that
@@ -154,12 +168,21 @@ impl Reconciler {
     /// # Errors
     /// A [`ReconcileError`]. Findings reported before it are valid, and queued re-exports stay
     /// queued.
-    pub async fn run(&self, fix: bool, mut on_event: impl FnMut(Event)) -> Result<Summary, ReconcileError> {
+    pub async fn run(
+        &self,
+        fix: bool,
+        mut on_event: impl FnMut(Event),
+    ) -> Result<Summary, ReconcileError> {
         let mut summary = Summary::default();
         // Orders created during the run are excluded, or it might never end.
         let until = self.with_db(|db, _, _| db.now()).await?;
-        on_event(Event::Orders(self.with_db(move |db, tenant, since| local::count(db, tenant, since, until)).await?));
-        let listed = self.compare_listed(fix, &mut summary, &mut on_event).await?;
+        on_event(Event::Orders(
+            self.with_db(move |db, tenant, since| local::count(db, tenant, since, until))
+                .await?,
+        ));
+        let listed = self
+            .compare_listed(fix, &mut summary, &mut on_event)
+            .await?;
         if listed.is_none() && !self.can_look_up() {
             return Err(ReconcileError::NothingToCompare);
         }
@@ -167,25 +190,31 @@ impl Reconciler {
         let mut consecutive_failures = 0;
         loop {
             let from = after.clone();
-            let page =
-                self.with_db(move |db, tenant, since| local::page(db, tenant, since, until, from.as_ref(), PAGE));
+            let page = self.with_db(move |db, tenant, since| {
+                local::page(db, tenant, since, until, from.as_ref(), PAGE)
+            });
             let page = page.await?;
-            let Some(last) = page.last() else { return Ok(summary) };
+            let Some(last) = page.last() else {
+                return Ok(summary);
+            };
             after = Some(last.position.clone());
             let sales = Box::pin(self.compare_books(&page)).await?;
             for orders in page.chunks(self.parallel) {
-                let results = join_all(
-                    orders.iter().map(|order| self.compare_order(order, listed.as_ref(), sales.get(&order.reference))),
-                )
+                let results = join_all(orders.iter().map(|order| {
+                    self.compare_order(order, listed.as_ref(), sales.get(&order.reference))
+                }))
                 .await;
                 for (order, comparison) in orders.iter().zip(results) {
                     match comparison {
                         Ok(result) => {
-                            self.report(order, result, fix, &mut summary, &mut on_event).await?;
+                            self.report(order, result, fix, &mut summary, &mut on_event)
+                                .await?;
                             summary.compared += 1;
                             consecutive_failures = 0;
                         }
-                        Err(failure) if consecutive_failures == MAX_CONSECUTIVE_FAILURES => return Err(failure.into()),
+                        Err(failure) if consecutive_failures == MAX_CONSECUTIVE_FAILURES => {
+                            return Err(failure.into());
+                        }
                         Err(failure) => {
                             on_event(Event::Found(not_compared(order, &failure)));
                             summary.not_compared += 1;
@@ -232,14 +261,22 @@ impl Reconciler {
                 Listing::Page { orders, next } => (orders, next),
             };
             summary.extra = summary.extra.or(Some(0));
-            let page_references: Vec<String> = orders.iter().map(|listed| listed.reference.clone()).collect();
-            let known = self.with_db(move |db, tenant, _| local::of_references(db, tenant, &page_references)).await?;
+            let page_references: Vec<String> = orders
+                .iter()
+                .map(|listed| listed.reference.clone())
+                .collect();
+            let known = self
+                .with_db(move |db, tenant, _| local::of_references(db, tenant, &page_references))
+                .await?;
             for listed in orders {
                 // An order may appear twice if the ERP's data changes between pages.
                 if !references.insert(listed.reference.clone()) {
                     continue;
                 }
-                match known.iter().find(|order| order.reference == listed.reference) {
+                match known
+                    .iter()
+                    .find(|order| order.reference == listed.reference)
+                {
                     None => {
                         summary.extra = summary.extra.map(|extra| extra + 1);
                         on_event(Event::Found(extra(listed)));
@@ -269,25 +306,37 @@ impl Reconciler {
         listed: Option<&HashSet<String>>,
         sale: Option<&books::Sale>,
     ) -> Result<OrderResult, Failure> {
-        let of = |comparison| Ok(OrderResult { comparison, erp_reference: order.erp_reference.clone() });
+        let of = |comparison| {
+            Ok(OrderResult {
+                comparison,
+                erp_reference: order.erp_reference.clone(),
+            })
+        };
         if let Some(sale) = sale {
             return of(compare::with_books(order, sale));
         }
         if listed.is_some_and(|listed| listed.contains(&order.reference)) {
-            return of(if compare::is_export_pending(order) { Comparison::Pending } else { Comparison::Equal });
+            return of(if compare::is_export_pending(order) {
+                Comparison::Pending
+            } else {
+                Comparison::Equal
+            });
         }
-        let may_be_in_erp =
-            compare::is_expected_in_erp(order) || (listed.is_none() && order.status == Status::Rejected);
+        let may_be_in_erp = compare::is_expected_in_erp(order)
+            || (listed.is_none() && order.status == Status::Rejected);
         if !may_be_in_erp || compare::is_export_pending(order) || !self.can_look_up() {
             return of(compare::absent(order));
         }
         match self.gateway.find(&self.lookup_message(order).await?).await {
             Ok(None) => of(compare::absent(order)),
-            Ok(Some(Receipt { erp_reference, .. })) => {
-                Ok(OrderResult { comparison: compare::found(order, erp_reference.as_deref()), erp_reference })
-            }
+            Ok(Some(Receipt { erp_reference, .. })) => Ok(OrderResult {
+                comparison: compare::found(order, erp_reference.as_deref()),
+                erp_reference,
+            }),
             // The order is being cancelled, so conflicting data no longer matters.
-            Err(Failure::Conflict(_)) if order.status == Status::Cancelling => of(Comparison::Equal),
+            Err(Failure::Conflict(_)) if order.status == Status::Cancelling => {
+                of(Comparison::Equal)
+            }
             Err(Failure::Conflict(detail)) => of(Comparison::Different(detail)),
             Err(failure) => Err(failure),
         }
@@ -300,19 +349,31 @@ impl Reconciler {
         let read = self
             .with_db(move |db, tenant, _| {
                 let ledger = ledger::load_if_changed(db, tenant, &order_id)?.map(Box::new);
-                Ok((local::latest_export(db, tenant, &order_id)?, ledger, db.now()?))
+                Ok((
+                    local::latest_export(db, tenant, &order_id)?,
+                    ledger,
+                    db.now()?,
+                ))
             })
             .await;
-        let (export, ledger, now) = read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
-        let (message_id, payload) = export.unwrap_or_else(|| local::placeholder(&order.position.order_id, &reference));
-        Ok(Outgoing { ledger, ..Outgoing::new(&message_id, &payload, 1, now)? })
+        let (export, ledger, now) =
+            read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
+        let (message_id, payload) =
+            export.unwrap_or_else(|| local::placeholder(&order.position.order_id, &reference));
+        Ok(Outgoing {
+            ledger,
+            ..Outgoing::new(&message_id, &payload, 1, now)?
+        })
     }
 
     /// Counts the result and reports a difference. With `fix`, it also queues a re-export.
     async fn report(
         &self,
         order: &Order,
-        OrderResult { comparison, erp_reference }: OrderResult,
+        OrderResult {
+            comparison,
+            erp_reference,
+        }: OrderResult,
         fix: bool,
         summary: &mut Summary,
         on_event: &mut impl FnMut(Event),
@@ -334,10 +395,20 @@ impl Reconciler {
         };
         let queued = fix && self.reexport(order, difference).await?;
         summary.queued += u64::from(queued);
-        let detail = if queued { format!("{detail}; queued for re-export") } else { detail };
+        let detail = if queued {
+            format!("{detail}; queued for re-export")
+        } else {
+            detail
+        };
         let reference = order.reference.clone();
         let order_id = Some(order.position.order_id.clone());
-        on_event(Event::Found(Finding { difference, reference, order_id, erp_reference, detail }));
+        on_event(Event::Found(Finding {
+            difference,
+            reference,
+            order_id,
+            erp_reference,
+            detail,
+        }));
         Ok(())
     }
 
@@ -347,7 +418,10 @@ impl Reconciler {
         match (&order.export, difference) {
             (ExportState::Delivered(_), Difference::Missing) => {}
             (
-                ExportState::Delivered(_) | ExportState::Pending | ExportState::Unresolved | ExportState::NotRepeatable,
+                ExportState::Delivered(_)
+                | ExportState::Pending
+                | ExportState::Unresolved
+                | ExportState::NotRepeatable,
                 _,
             ) => return Ok(false),
         }
@@ -372,9 +446,24 @@ struct OrderResult {
 }
 
 fn extra(listed: Listed) -> Finding {
-    let Listed { reference, erp_reference, cancelled, .. } = listed;
-    let detail = if cancelled { "not known here; cancelled at the ERP" } else { "not known here" };
-    Finding { difference: Difference::Extra, reference, order_id: None, erp_reference, detail: detail.to_owned() }
+    let Listed {
+        reference,
+        erp_reference,
+        cancelled,
+        ..
+    } = listed;
+    let detail = if cancelled {
+        "not known here; cancelled at the ERP"
+    } else {
+        "not known here"
+    };
+    Finding {
+        difference: Difference::Extra,
+        reference,
+        order_id: None,
+        erp_reference,
+        detail: detail.to_owned(),
+    }
 }
 
 fn not_compared(order: &Order, failure: &Failure) -> Finding {

@@ -79,7 +79,10 @@ const CLAMP_INTERVAL: Duration = Duration::from_mins(1);
 const RESUME_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Delivers messages to ERPs, mail servers and shops.
-#[allow(missing_debug_implementations, reason = "the pool and the gateways have no Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "the pool and the gateways have no Debug"
+)]
 pub struct Relay {
     pool: Pool,
     destinations: Destinations,
@@ -109,7 +112,11 @@ impl Relay {
             destinations: Destinations::new(config),
             metrics,
             policy: DeliveryPolicy::new(config),
-            leasing: LeasePolicy { parallel: config.relay_parallel, length: config.lease, takes_over: true },
+            leasing: LeasePolicy {
+                parallel: config.relay_parallel,
+                length: config.lease,
+                takes_over: true,
+            },
             poll_interval: config.relay_interval,
             is_stopping: AtomicBool::new(false),
             is_aborted: watch::Sender::new(false),
@@ -144,7 +151,9 @@ impl Relay {
 
     /// Delivers the messages of one queue until none is due.
     pub async fn serve(self: &Arc<Relay>, queue: &Queue) -> Result<(), DbError> {
-        let jobs = self.tick(queue, &[], Mode::RecordAndLease(self.leasing)).await?;
+        let jobs = self
+            .tick(queue, &[], Mode::RecordAndLease(self.leasing))
+            .await?;
         self.drive(queue, jobs, true).await;
         Ok(())
     }
@@ -153,10 +162,14 @@ impl Relay {
     /// step by step. Returns the number of attempts.
     pub async fn run_once(self: &Arc<Relay>) -> Result<usize, DbError> {
         let queues = self.pool.run(due::queues).await?;
-        let ticks = queues.iter().map(|queue| self.tick(queue, &[], Mode::RecordAndLease(self.leasing)));
+        let ticks = queues
+            .iter()
+            .map(|queue| self.tick(queue, &[], Mode::RecordAndLease(self.leasing)));
         let leased = join_all(ticks).await.into_iter().zip(&queues);
         let rounds = leased.map(async |(jobs, queue)| {
-            let jobs = jobs.inspect_err(|error| log_failed_tick(queue, error)).unwrap_or_default();
+            let jobs = jobs
+                .inspect_err(|error| log_failed_tick(queue, error))
+                .unwrap_or_default();
             let attempts = jobs.len();
             self.drive(queue, jobs, false).await;
             attempts
@@ -168,7 +181,10 @@ impl Relay {
     pub async fn clamp_due_times(&self) -> Result<(), DbError> {
         let max_delay = self.max_delay();
         let lease = self.policy.lease;
-        let messages = self.pool.run(move |db| due::clamp(db, max_delay, lease)).await?;
+        let messages = self
+            .pool
+            .run(move |db| due::clamp(db, max_delay, lease))
+            .await?;
         if messages > 0 {
             log::warn!(messages; "reset due times that were too far ahead; the database clock may have been wrong");
         }
@@ -187,7 +203,12 @@ impl Relay {
 
     /// The longest delay that the settings can produce.
     fn max_delay(&self) -> Duration {
-        self.policy.retry.cap.max(self.policy.settle_window).max(self.policy.lease).max(ordering::POSTPONED_FOR)
+        self.policy
+            .retry
+            .cap
+            .max(self.policy.settle_window)
+            .max(self.policy.lease)
+            .max(ordering::POSTPONED_FOR)
     }
 
     async fn resume_misconfigured(&self) {
@@ -215,15 +236,25 @@ impl Relay {
                 () = sleep(self.poll_interval) => Vec::new(),
             };
             // An expired lease may be our own, with a result that is still to be recorded.
-            let leasing = LeasePolicy { takes_over: unrecorded.is_empty(), ..self.leasing };
-            let mode = if refill { Mode::RecordAndLease(leasing) } else { Mode::Record };
-            jobs = self.tick(queue, &finished, mode).await.unwrap_or_else(|error| {
-                log_failed_tick(queue, &error);
-                for attempt in finished {
-                    unrecorded.spawn(Arc::clone(self).retry_record(queue.clone(), attempt));
-                }
-                Vec::new()
-            });
+            let leasing = LeasePolicy {
+                takes_over: unrecorded.is_empty(),
+                ..self.leasing
+            };
+            let mode = if refill {
+                Mode::RecordAndLease(leasing)
+            } else {
+                Mode::Record
+            };
+            jobs = self
+                .tick(queue, &finished, mode)
+                .await
+                .unwrap_or_else(|error| {
+                    log_failed_tick(queue, &error);
+                    for attempt in finished {
+                        unrecorded.spawn(Arc::clone(self).retry_record(queue.clone(), attempt));
+                    }
+                    Vec::new()
+                });
         }
     }
 
@@ -231,7 +262,12 @@ impl Relay {
     ///
     /// If the response to COMMIT is lost, the new leases are not used. They expire like those of a
     /// crashed relay.
-    async fn tick(&self, queue: &Queue, finished: &[FinishedAttempt], mode: Mode) -> Result<Vec<Job>, DbError> {
+    async fn tick(
+        &self,
+        queue: &Queue,
+        finished: &[FinishedAttempt],
+        mode: Mode,
+    ) -> Result<Vec<Job>, DbError> {
         let mode = match mode {
             Mode::RecordAndLease(_) if self.is_stopping.load(Ordering::Relaxed) => Mode::Record,
             mode => mode,
@@ -246,9 +282,10 @@ impl Relay {
             // Read before the database's clock, so the lease never ends later here than there.
             let lease_start = Instant::now();
             let committed = match mode {
-                Mode::RecordAndLease(leasing) if finished.is_empty() => {
-                    Committed { lost: Vec::new(), leased: lease::lease(db, &target, leasing)? }
-                }
+                Mode::RecordAndLease(leasing) if finished.is_empty() => Committed {
+                    lost: Vec::new(),
+                    leased: lease::lease(db, &target, leasing)?,
+                },
                 _ => record::commit_attempts(db, &target, &finished, &policy, mode)?,
             };
             Ok((lease_start, committed))
@@ -258,20 +295,33 @@ impl Relay {
             self.metrics.count_lost_lease();
             log::warn!(message_id:%; "an attempt lost its lease before it was recorded");
         }
-        let Some((connection, leased)) = leased.filter(|(_, leased)| !leased.is_empty()) else { return Ok(Vec::new()) };
+        let Some((connection, leased)) = leased.filter(|(_, leased)| !leased.is_empty()) else {
+            return Ok(Vec::new());
+        };
         if self.is_stopping.load(Ordering::Relaxed) {
             self.release(queue, leased).await;
             return Ok(Vec::new());
         }
         let transport = self.destinations.open(&connection);
-        Ok(leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, lease_start }).collect())
+        Ok(leased
+            .into_iter()
+            .map(|leased| Job {
+                transport: transport.clone(),
+                leased,
+                lease_start,
+            })
+            .collect())
     }
 
     /// Releases messages that were leased while shutdown began. Shutdown might abort their
     /// attempts, and leave unknown outcomes.
     async fn release(&self, queue: &Queue, unsent: Vec<Leased>) {
         let tenant_id = queue.tenant_id.clone();
-        if let Err(error) = self.pool.run(move |db| record::release(db, &tenant_id, &unsent)).await {
+        if let Err(error) = self
+            .pool
+            .run(move |db| record::release(db, &tenant_id, &unsent))
+            .await
+        {
             log::warn!(queue:%, error:%; "cannot release unsent leases; they will expire");
         }
     }
@@ -287,8 +337,16 @@ impl Relay {
         loop {
             let leased = attempt.leased.clone();
             // Whatever makes this fail also fails the next statement, which reports it.
-            let _ = self.pool.run(move |db| lease::renew(db, &leased, length)).await;
-            let Err(error) = self.tick(&queue, std::slice::from_ref(&attempt), Mode::Retry).await else { return };
+            let _ = self
+                .pool
+                .run(move |db| lease::renew(db, &leased, length))
+                .await;
+            let Err(error) = self
+                .tick(&queue, std::slice::from_ref(&attempt), Mode::Retry)
+                .await
+            else {
+                return;
+            };
             if !should_retry(&error, &mut tries_left) {
                 return log::error!(message_id:%, error:%; "cannot record an attempt; its lease will expire");
             }
@@ -296,7 +354,14 @@ impl Relay {
         }
     }
 
-    async fn attempt(self: Arc<Relay>, Job { transport, leased, lease_start }: Job) -> FinishedAttempt {
+    async fn attempt(
+        self: Arc<Relay>,
+        Job {
+            transport,
+            leased,
+            lease_start,
+        }: Job,
+    ) -> FinishedAttempt {
         if leased.reclaimed {
             self.metrics.count_reclaimed();
         }
@@ -305,16 +370,27 @@ impl Relay {
         let abort = async move { drop(is_aborted.wait_for(|is_aborted| *is_aborted).await) };
         let report = match transport {
             // A message that keeps killing its relay has a retry budget like any other.
-            _ if leased.reclaimed && leased.counted_attempts.unsigned_abs() >= self.policy.retry.attempts => {
-                Report::still_unknown("the relay stopped repeatedly while sending this message", Next::Operator)
+            _ if leased.reclaimed
+                && leased.counted_attempts.unsigned_abs() >= self.policy.retry.attempts =>
+            {
+                Report::still_unknown(
+                    "the relay stopped repeatedly while sending this message",
+                    Next::Operator,
+                )
             }
             _ if leased.destination_changed => {
                 let detail = "it may have arrived at the address that was connected before; look there first";
                 Report::still_unknown(detail, Next::Operator)
             }
             Ok(transport) => {
-                let parent = span.traceparent().unwrap_or_else(|| trace::unrecorded_parent(&leased.trace_id));
-                traceparent::scope(Some(parent), transport.deliver(&leased, &self.policy, lease_start, abort)).await
+                let parent = span
+                    .traceparent()
+                    .unwrap_or_else(|| trace::unrecorded_parent(&leased.trace_id));
+                traceparent::scope(
+                    Some(parent),
+                    transport.deliver(&leased, &self.policy, lease_start, abort),
+                )
+                .await
             }
             Err(failure) => Report::new(Err(failure), Uncertainty::Unchanged),
         };
@@ -337,7 +413,12 @@ impl Relay {
 
 /// Continues the trace of the transaction that wrote the message.
 fn attempt_span(leased: &Leased) -> Span {
-    let mut span = Span::start("deliver", SpanKind::Client, &leased.trace_id, Some(&leased.traceparent));
+    let mut span = Span::start(
+        "deliver",
+        SpanKind::Client,
+        &leased.trace_id,
+        Some(&leased.traceparent),
+    );
     span.rename(format_args!("deliver {}", leased.kind.as_str()));
     span.set("orders.tenant", &leased.tenant_id);
     span.set("orders.order_id", &leased.order_id);
@@ -362,7 +443,9 @@ async fn collect_batch(
             Ok(attempt) => batch.push(attempt),
             Err(error) => log::error!(error:%; "an attempt panicked; its lease will expire"),
         }
-        next = timeout(BATCH_WINDOW, in_flight.join_next()).await.unwrap_or(None);
+        next = timeout(BATCH_WINDOW, in_flight.join_next())
+            .await
+            .unwrap_or(None);
     }
     batch
 }
@@ -386,7 +469,10 @@ mod tests {
         let mut tries_left = 2;
         let down = || DbError::Unreachable(String::new());
         let errors = [down(), down(), down(), DbError::Busy, DbError::Busy];
-        assert_eq!(errors.map(|error| should_retry(&error, &mut tries_left)), [true, true, true, true, false]);
+        assert_eq!(
+            errors.map(|error| should_retry(&error, &mut tries_left)),
+            [true, true, true, true, false]
+        );
         assert!(!should_retry(&DbError::Bug(String::new()), &mut 9));
     }
 }

@@ -44,7 +44,8 @@ const GRACE_PERIOD: Duration = Duration::from_hours(24);
 /// Whether the clock may have jumped ahead, for a cleaner that runs every `interval`.
 fn suspects_clock_jump(sweep: &Sweep, db: &mut Db, interval: Duration) -> Result<bool, DbError> {
     // The rows also show when the grace period is over, because a process may not live that long.
-    Ok(sweep.is_overdue(db, interval + CLOCK_JUMP)? && !sweep.clock_has_run_for(db, GRACE_PERIOD)?)
+    Ok(sweep.is_overdue(db, interval + CLOCK_JUMP)?
+        && !sweep.clock_has_run_for(db, GRACE_PERIOD)?)
 }
 
 /// Whether a sweep now could delete rows that are due only because the clock is wrong.
@@ -74,7 +75,11 @@ impl Cleaner {
             Ok((sweep, is_overdue))
         };
         let clean = async || {
-            let (sweep, is_overdue) = self.connection.run(begin).await.inspect_err(|_| metrics.count_sweep(false))?;
+            let (sweep, is_overdue) = self
+                .connection
+                .run(begin)
+                .await
+                .inspect_err(|_| metrics.count_sweep(false))?;
             if !is_overdue {
                 clock_trusted_at = Instant::now();
             } else if clock_trusted_at.elapsed() < interval + GRACE_PERIOD {
@@ -85,7 +90,11 @@ impl Cleaner {
                 );
                 return Ok(());
             }
-            let swept = self.finish(sweep, |batch| metrics.count_cleaned(batch.step.as_str(), batch.rows)).await;
+            let swept = self
+                .finish(sweep, |batch| {
+                    metrics.count_cleaned(batch.step.as_str(), batch.rows)
+                })
+                .await;
             metrics.count_sweep(swept.is_ok());
             swept
         };
@@ -98,7 +107,8 @@ impl Cleaner {
     /// # Errors
     /// A [`DbError`] ends the sweep. Earlier batches stay committed.
     pub async fn run_once(&self, seen: impl FnMut(&Batch)) -> Result<(), DbError> {
-        self.finish(self.connection.run(begin_sweep).await?, seen).await
+        self.finish(self.connection.run(begin_sweep).await?, seen)
+            .await
     }
 
     async fn finish(&self, mut sweep: Sweep, mut seen: impl FnMut(&Batch)) -> Result<(), DbError> {

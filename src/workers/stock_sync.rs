@@ -62,7 +62,9 @@ pub enum SyncError {
     #[error("cannot write the shop's stock: {0}")]
     Write(ShopError),
     /// The shop confirms writes of this many products, and goes on listing their old quantities.
-    #[error("the shop does not show the quantities that it has confirmed ({0} in all); see the issue")]
+    #[error(
+        "the shop does not show the quantities that it has confirmed ({0} in all); see the issue"
+    )]
     NotConverged(usize),
     /// The shop cannot be synced as it is configured.
     #[error("'shop set' had no --url")]
@@ -99,7 +101,11 @@ impl StockSyncer {
             pools: pools.for_background(),
             inbox: Inbox::new(config, pools, service),
             apis: ShopApis::new(config).waiting_for_rate_limits(),
-            gateways: Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private),
+            gateways: Gateways::new(
+                config.secrets.clone(),
+                config.erp_timeout,
+                config.erp_allow_private,
+            ),
             interval: config.stock_interval,
             lease: config.lease,
             settle: config.erp_settle,
@@ -130,18 +136,32 @@ impl StockSyncer {
         erp_progress: Progress<'_>,
     ) -> Result<Plan, SyncError> {
         let products = self.apis.open(shop)?.products(shop_progress).await?;
-        let mut facts = Facts { products, buffer, is_caught_up: true, ..Facts::default() };
+        let mut facts = Facts {
+            products,
+            buffer,
+            is_caught_up: true,
+            ..Facts::default()
+        };
         self.complete(shop, &mut facts, erp_progress, false).await?;
         Ok(plan::plan(&facts))
     }
 
     async fn round(&self, sync: StockSync) -> Result<(), DbError> {
         let hold = self.lease + self.settle;
-        let claimed = self.pools.writes.run(move |db| stock_syncs::claim(db, &sync, hold)).await?;
+        let claimed = self
+            .pools
+            .writes
+            .run(move |db| stock_syncs::claim(db, &sync, hold))
+            .await?;
         let Some(lease) = claimed else { return Ok(()) };
-        let invalid = |error: serde_json::Error| DbError::Bug(format!("invalid unverified stock writes: {error}"));
+        let invalid = |error: serde_json::Error| {
+            DbError::Bug(format!("invalid unverified stock writes: {error}"))
+        };
         let unverified = serde_json::from_str(&lease.unverified).map_err(invalid)?;
-        let mut written = write::Written { unverified, ..write::Written::default() };
+        let mut written = write::Written {
+            unverified,
+            ..write::Written::default()
+        };
         // If the round is cut short, its lease runs out, and that includes the settle window.
         let result = tokio::select! {
             result = Box::pin(self.sync(&lease, &mut written)) => result,
@@ -150,16 +170,32 @@ impl StockSyncer {
         let tenant = lease.sync.tenant_id.as_str();
         let shop = lease.sync.channel.as_str();
         let is_complete = result.is_ok();
-        let error = result.err().filter(|error| !matches!(error, SyncError::Paused)).map(|error| error.to_string());
+        let error = result
+            .err()
+            .filter(|error| !matches!(error, SyncError::Paused))
+            .map(|error| error.to_string());
         if let Some(reason) = &error {
             log::warn!(tenant, shop, reason = reason.as_str(), changed = written.changed; "stock round failed");
         } else if written.changed > 0 {
             log::info!(tenant, shop, changed = written.changed; "stock synced");
         }
-        let pause = if written.lost > 0 { self.interval.max(self.settle) } else { self.interval };
+        let pause = if written.lost > 0 {
+            self.interval.max(self.settle)
+        } else {
+            self.interval
+        };
         let unverified = serde_json::to_string(&written.unverified).map_err(invalid)?;
-        let ending = Ending { error, is_complete, lost_responses: written.lost, unverified, pause };
-        self.pools.writes.run(move |db| stock_syncs::release(db, &lease, &ending)).await
+        let ending = Ending {
+            error,
+            is_complete,
+            lost_responses: written.lost,
+            unverified,
+            pause,
+        };
+        self.pools
+            .writes
+            .run(move |db| stock_syncs::release(db, &lease, &ending))
+            .await
     }
 
     /// Renews the lease while a large catalogue is read. Returns when it is lost.
@@ -177,17 +213,35 @@ impl StockSyncer {
         let deadline = Instant::now() + self.lease;
         let lease = lease.clone();
         let hold = self.lease + self.settle;
-        let is_held = self.pools.writes.run(move |db| stock_syncs::renew(db, &lease, hold)).await?;
+        let is_held = self
+            .pools
+            .writes
+            .run(move |db| stock_syncs::renew(db, &lease, hold))
+            .await?;
         Ok(is_held.then_some(deadline))
     }
 
     async fn sync(&self, lease: &Lease, written: &mut write::Written) -> Result<(), SyncError> {
-        let StockSync { tenant_id, channel, buffer, .. } = lease.sync.clone();
+        let StockSync {
+            tenant_id,
+            channel,
+            buffer,
+            ..
+        } = lease.sync.clone();
         if channel.is_empty() {
-            return self.read_available(&tenant_id, &|_| (), true).await.map(drop);
+            return self
+                .read_available(&tenant_id, &|_| (), true)
+                .await
+                .map(drop);
         }
-        let shop = self.pools.reads.run(move |db| shop::find(db, &tenant_id, &channel)).await?;
-        let shop = shop.filter(|shop| shop.url.is_some()).ok_or(SyncError::NoApi)?;
+        let shop = self
+            .pools
+            .reads
+            .run(move |db| shop::find(db, &tenant_id, &channel))
+            .await?;
+        let shop = shop
+            .filter(|shop| shop.url.is_some())
+            .ok_or(SyncError::NoApi)?;
         if shop.paused_at.is_some() {
             return Err(SyncError::Paused);
         }
@@ -196,18 +250,35 @@ impl StockSyncer {
         let mut products = api.products(&|_| ()).await?;
         Box::pin(self.probe_suspects(lease, &*api, &mut products, written)).await?;
         let caught_up = Box::pin(self.inbox.catch_up(&shop, &*api)).await;
-        let mut facts = Facts { products, buffer, is_caught_up: caught_up.is_ok(), ..Facts::default() };
+        let mut facts = Facts {
+            products,
+            buffer,
+            is_caught_up: caught_up.is_ok(),
+            ..Facts::default()
+        };
         self.complete(&shop, &mut facts, &|_| (), true).await?;
         let plan = plan::plan(&facts);
-        written.unverified.count_round(&facts.products, &plan.changes);
+        written
+            .unverified
+            .count_round(&facts.products, &plan.changes);
 
-        let unknown = plan.unknown.iter().map(|(sku, reason)| (sku.clone(), reason.text().to_owned())).collect();
+        let unknown = plan
+            .unknown
+            .iter()
+            .map(|(sku, reason)| (sku.clone(), reason.text().to_owned()))
+            .collect();
         self.report(&shop, IssueCode::StockUnknown, unknown).await?;
         let result = Box::pin(self.write(lease, &*api, plan.changes, written)).await;
         let mut faults = Vec::new();
         for product in &facts.products {
-            let reason = written.rejected.get(&product.id).map(String::as_str).or(written.unverified.fault(product));
-            faults.extend(reason.map(|reason| (product.sku.clone().unwrap_or_default(), reason.to_owned())));
+            let reason = written
+                .rejected
+                .get(&product.id)
+                .map(String::as_str)
+                .or(written.unverified.fault(product));
+            faults.extend(
+                reason.map(|reason| (product.sku.clone().unwrap_or_default(), reason.to_owned())),
+            );
         }
         let diverging = faults.len() - written.rejected.len();
         // After a failed request, it is not known whether the earlier rejections have ended.
@@ -221,7 +292,9 @@ impl StockSyncer {
         if facts.is_caught_up {
             return Ok(());
         }
-        Err(SyncError::NotCaughtUp(caught_up.err().unwrap_or_else(|| "too many of them are not imported".to_owned())))
+        Err(SyncError::NotCaughtUp(caught_up.err().unwrap_or_else(
+            || "too many of them are not imported".to_owned(),
+        )))
     }
 
     /// Adds what is read after the shop. Unexported goods are read before the pending ones, which
@@ -236,13 +309,20 @@ impl StockSyncer {
         let connector = connectors::shop(&shop.kind).ok_or(SyncError::NoApi)?;
         let of = shop.clone();
         let read = move |db: &mut Db| {
-            db.snapshot(|db| Ok((unexported::read(db, &of, connector)?, read_mappings(db, &of.tenant_id)?)))
+            db.snapshot(|db| {
+                Ok((
+                    unexported::read(db, &of, connector)?,
+                    read_mappings(db, &of.tenant_id)?,
+                ))
+            })
         };
         let (unexported, mappings) = self.pools.reads.run(read).await?;
         codes::assign(&mut facts.products, &shop.channel, &mappings);
         facts.is_caught_up &= unexported.is_complete;
         facts.in_doubt = by_code(&unexported.in_doubt, &mappings);
-        facts.available = self.read_available(&shop.tenant_id, progress, store).await?;
+        facts.available = self
+            .read_available(&shop.tenant_id, progress, store)
+            .await?;
         subtract(&mut facts.available, by_code(&unexported.held, &mappings));
         Ok(())
     }
@@ -261,7 +341,11 @@ impl StockSyncer {
                 let now = db.now()?;
                 let mappings = read_mappings(db, &tenant)?;
                 let claims = figures::claims(db, &tenant, &mappings, now)?;
-                Ok((connection::find(db, &tenant, Destination::Erp)?, claims, now))
+                Ok((
+                    connection::find(db, &tenant, Destination::Erp)?,
+                    claims,
+                    now,
+                ))
             })
         };
         let (erp, claims, read_at) = self.pools.reads.run(before).await?;
@@ -272,13 +356,20 @@ impl StockSyncer {
         };
         let Some(mut available) = read else {
             let tenant = tenant_id.clone();
-            return Ok(self.pools.reads.run(move |db| figures::reported(db, &tenant)).await?);
+            return Ok(self
+                .pools
+                .reads
+                .run(move |db| figures::reported(db, &tenant))
+                .await?);
         };
         if store {
             for chunk in figures::storable(&available).chunks(STORED_AT_ONCE) {
                 let tenant = tenant_id.clone();
                 let chunk = chunk.to_vec();
-                self.pools.writes.run(move |db| figures::record(db, &tenant, &chunk, read_at)).await?;
+                self.pools
+                    .writes
+                    .run(move |db| figures::record(db, &tenant, &chunk, read_at))
+                    .await?;
             }
         }
         subtract(&mut available, claims);
@@ -286,16 +377,30 @@ impl StockSyncer {
     }
 
     /// Raises one issue for all these products, each with its reason, or ends it if there is none.
-    async fn report(&self, shop: &Shop, code: IssueCode, mut products: Vec<(String, String)>) -> Result<(), DbError> {
+    async fn report(
+        &self,
+        shop: &Shop,
+        code: IssueCode,
+        mut products: Vec<(String, String)>,
+    ) -> Result<(), DbError> {
         products.sort();
-        let list = products.iter().map(|(sku, reason)| format!("{sku} ({reason})")).collect::<Vec<_>>().join(", ");
+        let list = products
+            .iter()
+            .map(|(sku, reason)| format!("{sku} ({reason})"))
+            .collect::<Vec<_>>()
+            .join(", ");
         // An operator who has closed the issue gets a new one when the list changes.
         let subject = hex::encode(&Sha256::digest(&list)[..16]);
-        let issue =
-            Issue::new(code).subject(&subject).value(&products.len().to_string()).detail(&format!("SKUs: {list}"));
+        let issue = Issue::new(code)
+            .subject(&subject)
+            .value(&products.len().to_string())
+            .detail(&format!("SKUs: {list}"));
         let shop = shop.clone();
         let issue = (!products.is_empty()).then_some(issue);
-        self.pools.writes.run(move |db| of_shop::set(db, &shop, code, issue.as_ref())).await
+        self.pools
+            .writes
+            .run(move |db| of_shop::set(db, &shop, code, issue.as_ref()))
+            .await
     }
 }
 
@@ -329,5 +434,6 @@ fn subtract(figures: &mut Figures, claims: BTreeMap<String, Decimal>) {
 }
 
 fn read_mappings(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
-    connection::find(db, tenant_id, Destination::Erp)?.map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
+    connection::find(db, tenant_id, Destination::Erp)?
+        .map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
 }

@@ -97,7 +97,10 @@ fn service_is_healthy(env: &mut Environment, shop: &Shop, findings: &mut Finding
         }
     }
     for address in env.addresses() {
-        let is_ready = || shop.get(address, "/readyz").is_some_and(|response| response.status() == 200);
+        let is_ready = || {
+            shop.get(address, "/readyz")
+                .is_some_and(|response| response.status() == 200)
+        };
         if !poll_until(LIMIT, is_ready) {
             findings.wrong(format!("{address} is not ready after {LIMIT:?}"));
         }
@@ -109,42 +112,67 @@ fn the_erp_has_caught_up(env: &Environment, findings: &mut Findings) {
     let begun = Instant::now();
     let under_way = || rows::count(&database, "outbox WHERE state IN ('waiting', 'leased')");
     if !poll_until(LIMIT, || under_way() == 0) {
-        findings.wrong(format!("{} messages are still under way after {LIMIT:?}", under_way()));
+        findings.wrong(format!(
+            "{} messages are still under way after {LIMIT:?}",
+            under_way()
+        ));
     }
     findings.caught_up = begun.elapsed();
 }
 
 /// Every intent has a response, the same for all attempts. Of two payloads under one key, exactly
 /// one has it.
-fn every_intent_has_one_response<'a>(entries: &'a [Entry], findings: &mut Findings) -> Vec<&'a Entry> {
+fn every_intent_has_one_response<'a>(
+    entries: &'a [Entry],
+    findings: &mut Findings,
+) -> Vec<&'a Entry> {
     let mut by_key: BTreeMap<(&str, &str), Vec<&Entry>> = BTreeMap::new();
     for entry in entries {
-        by_key.entry((&entry.command, &entry.key)).or_default().push(entry);
+        by_key
+            .entry((&entry.command, &entry.key))
+            .or_default()
+            .push(entry);
         for unexpected in &entry.unexpected {
             findings.wrong(format!("{}: {unexpected}", entry.key));
         }
-        if entry.responses.iter().any(|response| *response != entry.responses[0]) {
-            findings.wrong(format!("{}: its responses differ: {:?}", entry.key, entry.responses));
+        if entry
+            .responses
+            .iter()
+            .any(|response| *response != entry.responses[0])
+        {
+            findings.wrong(format!(
+                "{}: its responses differ: {:?}",
+                entry.key, entry.responses
+            ));
         }
     }
     let mut completed = Vec::new();
     for ((_, key), entries) in by_key {
-        let with_response: Vec<&Entry> = entries.into_iter().filter(|entry| !entry.responses.is_empty()).collect();
+        let with_response: Vec<&Entry> = entries
+            .into_iter()
+            .filter(|entry| !entry.responses.is_empty())
+            .collect();
         match with_response.as_slice() {
             [one] if one.conflicts == 0 => completed.push(*one),
             [] => {
                 findings.lost += 1;
                 findings.wrong(format!("{key}: no response"));
             }
-            _ => findings
-                .wrong(format!("{key}: more than one payload has a response, or both a response and a conflict")),
+            _ => findings.wrong(format!(
+                "{key}: more than one payload has a response, or both a response and a conflict"
+            )),
         }
     }
     completed
 }
 
 /// Resends every request. Any process must replay the response byte for byte.
-fn responses_are_replayed(env: &Environment, shop: &Shop, completed: &[&Entry], findings: &mut Findings) {
+fn responses_are_replayed(
+    env: &Environment,
+    shop: &Shop,
+    completed: &[&Entry],
+    findings: &mut Findings,
+) {
     let addresses = env.addresses();
     let ask = |(number, entry): (usize, &&Entry)| {
         let request = shop.request_again(entry);
@@ -153,14 +181,22 @@ fn responses_are_replayed(env: &Environment, shop: &Shop, completed: &[&Entry], 
         // once.
         let found = poll_until(REPLAY_LIMIT, || {
             last = http::exchange(addresses[number % addresses.len()], &request, TIMEOUT);
-            last.as_ref().is_some_and(|response| response.header("idempotent-replayed").is_some())
+            last.as_ref()
+                .is_some_and(|response| response.header("idempotent-replayed").is_some())
         });
-        let response = last.filter(|_| found).ok_or_else(|| format!("{}: no replay", entry.key))?;
+        let response = last
+            .filter(|_| found)
+            .ok_or_else(|| format!("{}: no replay", entry.key))?;
         let replayed = response.header("idempotent-replayed");
         if replayed.as_deref() == Some("true") && stored_response(&response) == entry.responses[0] {
             return Ok(());
         }
-        Err(format!("{}: not replayed as it was: {}{}", entry.key, response.head(), response.body()))
+        Err(format!(
+            "{}: not replayed as it was: {}{}",
+            entry.key,
+            response.head(),
+            response.body()
+        ))
     };
     let completed: Vec<(usize, &&Entry)> = completed.iter().enumerate().collect();
     let share = completed.len().div_ceil(REPLAY_THREADS).max(1);
@@ -169,7 +205,10 @@ fn responses_are_replayed(env: &Environment, shop: &Shop, completed: &[&Entry], 
             .chunks(share)
             .map(|chunk| scope.spawn(move || chunk.iter().map(|one| ask(*one)).collect::<Vec<_>>()))
             .collect();
-        threads.into_iter().flat_map(|worker| worker.join().expect("a replay thread does not panic")).collect()
+        threads
+            .into_iter()
+            .flat_map(|worker| worker.join().expect("a replay thread does not panic"))
+            .collect()
     });
     for result in results {
         match result {
@@ -194,19 +233,25 @@ fn the_erp_has_each_order_once(env: &Environment, findings: &mut Findings) {
             ("delivered", "confirmed" | "cancelled") => 1,
             ("withdrawn", "cancelled") => 0,
             (state, status) => {
-                findings.wrong(format!("{reference}: the order is {status}, its message {state}"));
+                findings.wrong(format!(
+                    "{reference}: the order is {status}, its message {state}"
+                ));
                 continue;
             }
         };
         if documents != wanted {
             findings.duplicates += u64::from(documents.saturating_sub(wanted));
             findings.lost += u64::from(wanted.saturating_sub(documents));
-            findings.wrong(format!("{reference}: the ERP has {documents} of it, not {wanted}"));
+            findings.wrong(format!(
+                "{reference}: the ERP has {documents} of it, not {wanted}"
+            ));
         }
     }
     for reference in made.keys() {
         findings.duplicates += 1;
-        findings.wrong(format!("{reference}: the ERP has it, and the service has not"));
+        findings.wrong(format!(
+            "{reference}: the ERP has it, and the service has not"
+        ));
     }
 }
 
@@ -219,7 +264,11 @@ fn the_erp_has_each_refund_once(env: &Environment, findings: &mut Findings) {
     findings.refunds = stored.len() as u64;
     let stored = by(&stored, "reference");
     let booked = env.erp.refunds();
-    let references: BTreeSet<&str> = booked.iter().map(String::as_str).chain(stored.keys().copied()).collect();
+    let references: BTreeSet<&str> = booked
+        .iter()
+        .map(String::as_str)
+        .chain(stored.keys().copied())
+        .collect();
     for reference in references {
         let found = booked.iter().filter(|other| *other == reference).count();
         let wanted = stored.get(reference).map_or(0, Vec::len);
@@ -228,9 +277,16 @@ fn the_erp_has_each_refund_once(env: &Environment, findings: &mut Findings) {
 }
 
 /// The shop shows each shipment of the journal exactly once, and no other.
-fn the_shop_has_each_shipment_once(env: &Environment, completed: &[&Entry], findings: &mut Findings) {
+fn the_shop_has_each_shipment_once(
+    env: &Environment,
+    completed: &[&Entry],
+    findings: &mut Findings,
+) {
     let mut shown = env.erp.parcels();
-    for entry in completed.iter().filter(|entry| entry.command == "shipments.create") {
+    for entry in completed
+        .iter()
+        .filter(|entry| entry.command == "shipments.create")
+    {
         findings.shipments += 1;
         if let Some(place) = shown.iter().position(|name| *name == entry.key) {
             shown.swap_remove(place);

@@ -99,7 +99,11 @@ pub fn audit_detects_corruption(seed: u64) {
     let shop = Shop::new(Journal::begin(env.home()), progress, seed, &env.api_key);
     // No cancellations: the statements expect every order to be delivered.
     for number in 0..FAMILIES {
-        shop.execute(&Intent::smallest(&format!("intent-{number}")), env.front.address(), "worker");
+        shop.execute(
+            &Intent::smallest(&format!("intent-{number}")),
+            env.front.address(),
+            "worker",
+        );
     }
     let said = |env: &mut Environment| audit(env, &shop).wrong.join("\n");
     assert_eq!(said(&mut env), "", "a good run is good");
@@ -108,9 +112,15 @@ pub fn audit_detects_corruption(seed: u64) {
     let documents = fs::read_to_string(&file).expect("the ERP has its file");
     let (first, others) = documents.split_once('\n').expect("the ERP has an order");
     for (corrupted, wanted) in [
-        (format!("{documents}{first}\n"), "the ERP has 2 of it, not 1"),
+        (
+            format!("{documents}{first}\n"),
+            "the ERP has 2 of it, not 1",
+        ),
         (others.to_owned(), "the ERP has 0 of it, not 1"),
-        (format!("{documents}order.created\tnobody\tkey\n"), "the service has not"),
+        (
+            format!("{documents}order.created\tnobody\tkey\n"),
+            "the service has not",
+        ),
     ] {
         fs::write(&file, corrupted).expect("the directory is ours");
         let found = said(&mut env);
@@ -122,7 +132,10 @@ pub fn audit_detects_corruption(seed: u64) {
     audit_detects_wrong_refunds_and_edits(&mut env, &shop);
     shop.journal.intend(&Intent::smallest("never sent"));
     let found = audit(&mut env, &shop);
-    assert!(found.lost == 1 && found.wrong == ["never sent: no response"], "{found:?}");
+    assert!(
+        found.lost == 1 && found.wrong == ["never sent: no response"],
+        "{found:?}"
+    );
 }
 
 fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) {
@@ -138,8 +151,11 @@ fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) 
     );
     assert_eq!(audit(env, shop).shipments, 1);
     let after = documents();
-    for (shown, wanted) in [(before, (1, 0)), (format!("{after}order.shipped\tparcel\tkey\n"), (0, 1)), (after, (0, 0))]
-    {
+    for (shown, wanted) in [
+        (before, (1, 0)),
+        (format!("{after}order.shipped\tparcel\tkey\n"), (0, 1)),
+        (after, (0, 0)),
+    ] {
         fs::write(&file, shown).expect("the directory is ours");
         let found = audit(env, shop);
         assert_eq!((found.lost, found.duplicates), wanted, "{found:?}");
@@ -148,7 +164,12 @@ fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) 
 
 fn audit_detects_each(corruptions: &[Corruption], env: &mut Environment, shop: &Shop) {
     let database = env.database();
-    for Corruption { statement, undo, said } in corruptions {
+    for Corruption {
+        statement,
+        undo,
+        said,
+    } in corruptions
+    {
         database.execute(statement);
         let found = audit(env, shop).wrong.join("\n");
         assert!(found.contains(said), "after {statement}: {found}");
@@ -162,11 +183,20 @@ fn audit_detects_wrong_refunds_and_edits(env: &mut Environment, shop: &Shop) {
     let before = fs::read_to_string(&file).expect("the ERP has its file");
     let order = env.database().rows("SELECT order_id FROM orders").remove(0);
     let order_id = order["order_id"].as_str().expect("an id");
-    shop.execute(&Intent::payment("payment", order_id, "RUB"), front, "worker");
+    shop.execute(
+        &Intent::payment("payment", order_id, "RUB"),
+        front,
+        "worker",
+    );
     shop.execute(&Intent::refund("refund", order_id, "RUB"), front, "worker");
-    env.editing_shop.sell_and_edit(front, &env.addresses()).expect("every step has its effect");
+    env.editing_shop
+        .sell_and_edit(front, &env.addresses())
+        .expect("every step has its effect");
     let found = audit(env, shop);
-    assert!(found.wrong.is_empty() && found.refunds == 1 && found.edited == 1, "{found:?}");
+    assert!(
+        found.wrong.is_empty() && found.refunds == 1 && found.edited == 1,
+        "{found:?}"
+    );
     audit_detects_each(AFTER_THE_SALE, env, shop);
 
     let after = fs::read_to_string(&file).expect("the ERP has its file");

@@ -65,7 +65,12 @@ pub enum Disruption {
 
 /// Injects a disruption, and returns the time at which its cause was gone. For a killed process
 /// that is the beginning of its restart, which counts as recovery.
-pub fn disrupt(disruption: Disruption, env: &mut Environment, progress: &Progress, rng: &mut Rng) -> Instant {
+pub fn disrupt(
+    disruption: Disruption,
+    env: &mut Environment,
+    progress: &Progress,
+    rng: &mut Rng,
+) -> Instant {
     let one = rng.usize(0..env.services.len());
     match disruption {
         Disruption::KillService => {
@@ -75,7 +80,10 @@ pub fn disrupt(disruption: Disruption, env: &mut Environment, progress: &Progres
         }
         Disruption::StopService => {
             let status = env.services[one].terminate();
-            assert!(status.success(), "a service that is asked to stop ends in order: {status}");
+            assert!(
+                status.success(),
+                "a service that is asked to stop ends in order: {status}"
+            );
             again(|| env.services[one].start())
         }
         Disruption::FreezeService => {
@@ -126,7 +134,9 @@ pub fn disrupt(disruption: Disruption, env: &mut Environment, progress: &Progres
         Disruption::FillDisk => fill_disk(env, progress),
         Disruption::MakeReadOnly => make_read_only(env, one),
         Disruption::LockOrders => lock_orders(env, progress),
-        Disruption::StepClock => step_clock(&env.services[one], if rng.bool() { HOUR } else { -HOUR }),
+        Disruption::StepClock => {
+            step_clock(&env.services[one], if rng.bool() { HOUR } else { -HOUR })
+        }
         Disruption::JumpClock => {
             step_clock(&env.services[one], 365 * 24 * HOUR);
             wait_for_orders(progress, 10);
@@ -145,13 +155,17 @@ fn again(start: impl FnOnce()) -> Instant {
 /// Waits until the shop has seen `count` more failures, for at most [`LONGEST`].
 fn wait_for_failures(progress: &Progress, count: u64) -> bool {
     let before = progress.counts().failed;
-    progress.wait(LONGEST, |counts| counts.failed >= before + count || counts.over)
+    progress.wait(LONGEST, |counts| {
+        counts.failed >= before + count || counts.over
+    })
 }
 
 /// Waits until the shop has completed `count` more intents, or has stopped.
 fn wait_for_orders(progress: &Progress, count: u64) {
     let before = progress.counts().completed;
-    progress.wait(LIMIT, |counts| counts.completed >= before + count || counts.over);
+    progress.wait(LIMIT, |counts| {
+        counts.completed >= before + count || counts.over
+    });
 }
 
 fn freeze_postgres(env: &Environment, rng: &mut Rng) -> Instant {
@@ -166,11 +180,19 @@ fn fail_over(env: &Environment) -> Instant {
     let server = env.servers.last().expect("a run on PostgreSQL");
     let mut old = PgConnection::establish(&server.url(DATABASE)).expect("it takes connections");
     // Open sessions do not see the first setting.
-    server.execute(&format!("ALTER DATABASE {DATABASE} SET default_transaction_read_only = off"));
+    server.execute(&format!(
+        "ALTER DATABASE {DATABASE} SET default_transaction_read_only = off"
+    ));
     server.execute("ALTER SYSTEM SET default_transaction_read_only = on");
     server.execute("SELECT pg_reload_conf()");
-    let mut may_write = || old.batch_execute(&format!("COMMENT ON DATABASE {DATABASE} IS ''")).is_ok();
-    assert!(poll_until(LIMIT, || !may_write()), "an old connection only reads");
+    let mut may_write = || {
+        old.batch_execute(&format!("COMMENT ON DATABASE {DATABASE} IS ''"))
+            .is_ok()
+    };
+    assert!(
+        poll_until(LIMIT, || !may_write()),
+        "an old connection only reads"
+    );
     Instant::now()
 }
 
@@ -184,15 +206,25 @@ fn end_connections(env: &Environment) -> Instant {
 }
 
 fn break_commit(env: &Environment, progress: &Progress, rng: &mut Rng) -> Instant {
-    let wire = env.database_proxy.as_ref().expect("PostgreSQL is behind a proxy");
-    wire.set(if rng.bool() { Mode::BreakAfterCommit } else { Mode::BreakBeforeCommit });
+    let wire = env
+        .database_proxy
+        .as_ref()
+        .expect("PostgreSQL is behind a proxy");
+    wire.set(if rng.bool() {
+        Mode::BreakAfterCommit
+    } else {
+        Mode::BreakBeforeCommit
+    });
     // The lost COMMIT may be the relay's instead of the shop's.
     wait_for_failures(progress, 1);
     Instant::now()
 }
 
 fn fill_disk(env: &mut Environment, progress: &Progress) -> Instant {
-    let volume = env.volume.as_ref().expect("the database is on a small volume");
+    let volume = env
+        .volume
+        .as_ref()
+        .expect("the database is on a small volume");
     volume.fill();
     let before = progress.counts().failed;
     wait_for_failures(progress, 5);
@@ -209,7 +241,10 @@ fn fill_disk(env: &mut Environment, progress: &Progress) -> Instant {
 }
 
 fn make_read_only(env: &mut Environment, one: usize) -> Instant {
-    let volume = env.volume.as_ref().expect("the database is on a small volume");
+    let volume = env
+        .volume
+        .as_ref()
+        .expect("the database is on a small volume");
     let service = &mut env.services[one];
     service.kill();
     volume.make_read_only(true);
@@ -217,26 +252,41 @@ fn make_read_only(env: &mut Environment, one: usize) -> Instant {
     let status = service.wait();
     let log = service.log();
     volume.make_read_only(false);
-    assert!(!status.success() && log.contains("DATABASE_URL"), "{status}: a start that says what is wrong: {log}");
+    assert!(
+        !status.success() && log.contains("DATABASE_URL"),
+        "{status}: a start that says what is wrong: {log}"
+    );
     again(|| service.start())
 }
 
 fn lock_orders(env: &Environment, progress: &Progress) -> Instant {
-    let url = env.servers.last().expect("a run on PostgreSQL").url(DATABASE);
+    let url = env
+        .servers
+        .last()
+        .expect("a run on PostgreSQL")
+        .url(DATABASE);
     let mut other = PgConnection::establish(&url).expect("it takes connections");
-    other.batch_execute("BEGIN; LOCK TABLE orders IN ACCESS EXCLUSIVE MODE").expect("every transaction ends soon");
+    other
+        .batch_execute("BEGIN; LOCK TABLE orders IN ACCESS EXCLUSIVE MODE")
+        .expect("every transaction ends soon");
     wait_for_failures(progress, 5);
-    other.batch_execute("ROLLBACK").expect("the transaction is open");
+    other
+        .batch_execute("ROLLBACK")
+        .expect("the transaction is open");
     Instant::now()
 }
 
 /// Offsets the clock of a process by `step` seconds.
 fn step_clock(service: &Service, step: i64) -> Instant {
-    let clock = service.clock.as_ref().expect("the process has a clock of its own");
+    let clock = service
+        .clock
+        .as_ref()
+        .expect("the process has a clock of its own");
     fs::write(clock, format!("{step:+}")).expect("the directory is ours");
     let stepped = poll_until(LIMIT, || {
         let asked = http::request("GET", "/healthz", &[], "");
-        let response = http::exchange(service.address, &asked, LIMIT).and_then(|response| response.header("date"));
+        let response = http::exchange(service.address, &asked, LIMIT)
+            .and_then(|response| response.header("date"));
         let shown = response.and_then(|date| DateTime::parse_from_rfc2822(&date).ok());
         shown.is_some_and(|shown| (shown.timestamp() - now() - step).abs() < 60)
     });
@@ -244,7 +294,10 @@ fn step_clock(service: &Service, step: i64) -> Instant {
     Instant::now()
 }
 
-#[expect(clippy::disallowed_methods, reason = "the true time is what the stepped clock is compared with")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the true time is what the stepped clock is compared with"
+)]
 fn now() -> i64 {
     Utc::now().timestamp()
 }

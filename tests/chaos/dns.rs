@@ -29,11 +29,19 @@ impl Dns {
         let dns = Self(tempfile::tempdir().expect("a directory for the names"));
         dns.find();
         // No DNS server listens there.
-        fs::write(dns.0.path().join("resolv.conf"), "nameserver 127.0.0.1\n").expect("the directory is ours");
+        fs::write(dns.0.path().join("resolv.conf"), "nameserver 127.0.0.1\n")
+            .expect("the directory is ours");
         for file in FILES {
             let own = dns.0.path().join(file);
-            let done = Command::new("mount").arg("--bind").arg(own).arg(format!("/etc/{file}")).status();
-            assert!(done.is_ok_and(|status| status.success()), "root may cover /etc/{file}");
+            let done = Command::new("mount")
+                .arg("--bind")
+                .arg(own)
+                .arg(format!("/etc/{file}"))
+                .status();
+            assert!(
+                done.is_ok_and(|status| status.success()),
+                "root may cover /etc/{file}"
+            );
         }
         dns
     }
@@ -49,7 +57,11 @@ impl Dns {
     }
 
     fn write(&self, name: &str) {
-        fs::write(self.0.path().join("hosts"), format!("127.0.0.1 localhost {name}\n")).expect("the directory is ours");
+        fs::write(
+            self.0.path().join("hosts"),
+            format!("127.0.0.1 localhost {name}\n"),
+        )
+        .expect("the directory is ours");
     }
 }
 
@@ -58,8 +70,14 @@ const FILES: [&str; 2] = ["hosts", "resolv.conf"];
 impl Drop for Dns {
     fn drop(&mut self) {
         for file in FILES {
-            let done = Command::new("umount").arg("-l").arg(format!("/etc/{file}")).status();
-            assert!(done.is_ok_and(|status| status.success()) || std::thread::panicking(), "/etc/{file} comes back");
+            let done = Command::new("umount")
+                .arg("-l")
+                .arg(format!("/etc/{file}"))
+                .status();
+            assert!(
+                done.is_ok_and(|status| status.success()) || std::thread::panicking(),
+                "/etc/{file} comes back"
+            );
         }
     }
 }

@@ -34,9 +34,27 @@ enum Step {
 
 /// Each ends with the same balance.
 const SEQUENCES: [[Step; 5]; 3] = [
-    [Step::Buy, Step::Reduce, Step::Refund, Step::Cancel, Step::Reopen],
-    [Step::Buy, Step::Refund, Step::Reduce, Step::Cancel, Step::Reopen],
-    [Step::Buy, Step::Cancel, Step::Reopen, Step::Reduce, Step::Refund],
+    [
+        Step::Buy,
+        Step::Reduce,
+        Step::Refund,
+        Step::Cancel,
+        Step::Reopen,
+    ],
+    [
+        Step::Buy,
+        Step::Refund,
+        Step::Reduce,
+        Step::Cancel,
+        Step::Reopen,
+    ],
+    [
+        Step::Buy,
+        Step::Cancel,
+        Step::Reopen,
+        Step::Reduce,
+        Step::Refund,
+    ],
 ];
 
 /// The shop. Its orders have the ids from 1 to [`EditingShop::orders`].
@@ -49,10 +67,37 @@ pub struct EditingShop {
 impl EditingShop {
     /// Creates the tenant. `run` runs the program, and returns its output.
     pub fn connect(run: impl Fn(&[&str]) -> String) -> Self {
-        let api_key = run(&["key", "add", "--tenant", TENANT, "--client", "audit", "--scopes", "orders:read"]);
+        let api_key = run(&[
+            "key",
+            "add",
+            "--tenant",
+            TENANT,
+            "--client",
+            "audit",
+            "--scopes",
+            "orders:read",
+        ]);
         run(&["erp", "set", "--tenant", TENANT, "--kind", "sandbox"]);
-        let set = ["shop", "set", "--tenant", TENANT, "--channel", CHANNEL, "--kind", "woocommerce"];
-        let url = run(&[&set[..], &["--secret-env", SECRET.0, "--settings", r#"{"since":"2020-01-01"}"#]].concat());
+        let set = [
+            "shop",
+            "set",
+            "--tenant",
+            TENANT,
+            "--channel",
+            CHANNEL,
+            "--kind",
+            "woocommerce",
+        ];
+        let url = run(&[
+            &set[..],
+            &[
+                "--secret-env",
+                SECRET.0,
+                "--settings",
+                r#"{"since":"2020-01-01"}"#,
+            ],
+        ]
+        .concat());
         let path = url.find("/v1/shops/").expect("it prints the webhook's URL");
         Self {
             webhook_path: url[path..].to_owned(),
@@ -75,11 +120,19 @@ impl EditingShop {
         for step in SEQUENCES[id % SEQUENCES.len()] {
             order.apply(step);
             let request = self.webhook(&order);
-            let is_acknowledged =
-                || http::exchange(front, &request, TIMEOUT).is_some_and(|response| response.status() == 200);
-            let has_effect = || self.find(direct, id).is_some_and(|ours| order.matches(&ours));
+            let is_acknowledged = || {
+                http::exchange(front, &request, TIMEOUT)
+                    .is_some_and(|response| response.status() == 200)
+            };
+            let has_effect = || {
+                self.find(direct, id)
+                    .is_some_and(|ours| order.matches(&ours))
+            };
             if !poll_until(LIMIT, is_acknowledged) || !poll_until(LIMIT, has_effect) {
-                return Err(format!("edited order {id}: {step:?} has no effect: {:?}", self.find(direct, id)));
+                return Err(format!(
+                    "edited order {id}: {step:?} has no effect: {:?}",
+                    self.find(direct, id)
+                ));
             }
         }
         Ok(())
@@ -87,22 +140,30 @@ impl EditingShop {
 
     /// The service's order, as lists show it.
     pub fn find(&self, addresses: &[SocketAddr], id: usize) -> Option<Value> {
-        let page = self.get(addresses, &format!("/v1/orders?channel={CHANNEL}&externalOrderId={id}"))?;
+        let page = self.get(
+            addresses,
+            &format!("/v1/orders?channel={CHANNEL}&externalOrderId={id}"),
+        )?;
         page["orders"].get(0).cloned()
     }
 
     /// Reads from the first process that responds.
     pub fn get(&self, addresses: &[SocketAddr], path: &str) -> Option<Value> {
         let request = http::request("GET", path, &[("Authorization", &self.authorization)], "");
-        let mut responses = addresses.iter().filter_map(|address| http::exchange(*address, &request, TIMEOUT));
+        let mut responses = addresses
+            .iter()
+            .filter_map(|address| http::exchange(*address, &request, TIMEOUT));
         serde_json::from_str(&responses.find(|response| response.status() == 200)?.body()).ok()
     }
 
     fn webhook(&self, order: &ShopOrder) -> Vec<u8> {
         let body = order.snapshot();
         let signed = Capture::signed("order.updated", &body);
-        let mut headers: Vec<(&str, &str)> =
-            signed.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let mut headers: Vec<(&str, &str)> = signed
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .collect();
         // The service ignores the key of a webhook. The proxy chooses its faults by it.
         let key = format!("edit-{}-{}", order.id, order.steps);
         headers.push(("Idempotency-Key", &key));
@@ -121,9 +182,19 @@ struct ShopOrder {
 
 impl ShopOrder {
     fn new(id: usize) -> Self {
-        #[expect(clippy::disallowed_methods, reason = "the refund of an old order raises an issue")]
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the refund of an old order raises an issue"
+        )]
         let created_at = Utc::now() - TimeDelta::minutes(1);
-        Self { id, created_at, steps: 0, mugs: 0, is_refunded: false, is_cancelled: false }
+        Self {
+            id,
+            created_at,
+            steps: 0,
+            mugs: 0,
+            is_refunded: false,
+            is_cancelled: false,
+        }
     }
 
     fn apply(&mut self, step: Step) {
@@ -142,7 +213,11 @@ impl ShopOrder {
     }
 
     fn matches(&self, ours: &Value) -> bool {
-        let status = if self.is_cancelled { "cancelled" } else { "confirmed" };
+        let status = if self.is_cancelled {
+            "cancelled"
+        } else {
+            "confirmed"
+        };
         ours["status"] == status
             && ours["totals"]["gross"] == self.total()
             && ours["paidAmount"] != "0"
@@ -150,8 +225,14 @@ impl ShopOrder {
     }
 
     fn snapshot(&self) -> Value {
-        let date = |seconds| (self.created_at + TimeDelta::seconds(seconds)).format("%Y-%m-%dT%H:%M:%S").to_string();
-        let refund = self.is_refunded.then(|| json!({"id": 1_000_000 + self.id, "total": "-15.00"}));
+        let date = |seconds| {
+            (self.created_at + TimeDelta::seconds(seconds))
+                .format("%Y-%m-%dT%H:%M:%S")
+                .to_string()
+        };
+        let refund = self
+            .is_refunded
+            .then(|| json!({"id": 1_000_000 + self.id, "total": "-15.00"}));
         json!({
             "id": self.id,
             "order_key": format!("wc_order_{}", self.id),

@@ -31,9 +31,11 @@ pub const TENANT: &str = "acme";
 /// The channel whose shop is notified of shipments.
 pub const CHANNEL: &str = "web";
 const CLIENT: &str = "shop";
-const SCOPES: &str =
-    "orders:write,orders:read,payments:write,payments:read,stock:write,stock:read,operations:read,shipments:write";
-const SECRET: (&str, &str) = ("ORDERS_SECRET_HOOK", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+const SCOPES: &str = "orders:write,orders:read,payments:write,payments:read,stock:write,stock:read,operations:read,shipments:write";
+const SECRET: (&str, &str) = (
+    "ORDERS_SECRET_HOOK",
+    "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+);
 
 /// Short timeouts in production's proportions: a request to the ERP ends before its lease, and the
 /// settle window outlasts any request. The response TTL is shorter than a clock step.
@@ -107,7 +109,10 @@ enum Task {
 impl Environment {
     /// Sets up the environment of a scenario.
     pub fn set(scenario: &Scenario, topology: &Topology, seed: u64, promise: Promise) -> Self {
-        let home = tempfile::Builder::new().prefix("orders-bench-").tempdir().expect("a directory for the run");
+        let home = tempfile::Builder::new()
+            .prefix("orders-bench-")
+            .tempdir()
+            .expect("a directory for the run");
         let mut place = Storage::make(topology, home.path());
         let erp = Erp::start(home.path(), promise);
         let erp_proxy = network::proxy(seed, "erp", vec![erp.address()], scenario.erp_faults);
@@ -120,13 +125,21 @@ impl Environment {
             .collect();
         services.iter_mut().for_each(Service::start);
         let relay = (topology.with == With::RelayApart).then(|| {
-            let mut relay = Service::new(Task::Relay, &place.url, topology, home.path(), topology.processes);
+            let mut relay = Service::new(
+                Task::Relay,
+                &place.url,
+                topology,
+                home.path(),
+                topology.processes,
+            );
             relay.start();
             relay
         });
         let addresses: Vec<SocketAddr> = services.iter().map(|service| service.address).collect();
         let nginx = (topology.with == With::Nginx).then(|| Nginx::start(&addresses));
-        let targets = nginx.as_ref().map_or(addresses, |nginx| vec![nginx.address()]);
+        let targets = nginx
+            .as_ref()
+            .map_or(addresses, |nginx| vec![nginx.address()]);
         Self {
             front: network::proxy(seed, "shop", targets, scenario.client_faults),
             nginx,
@@ -164,14 +177,20 @@ impl Environment {
     /// The addresses that bypass the lossy proxy.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         let direct = self.services.iter().map(|service| service.address);
-        direct.chain(self.nginx.iter().map(Nginx::address)).collect()
+        direct
+            .chain(self.nginx.iter().map(Nginx::address))
+            .collect()
     }
 
     /// All logs, for a run that failed.
     pub fn logs(&self) -> String {
         let services = self.services.iter().chain(&self.relay).map(Service::log);
         let nginx = self.nginx.iter().map(Nginx::log);
-        services.chain(self.servers.iter().map(Cluster::log)).chain(nginx).collect::<Vec<_>>().join("\n----\n")
+        services
+            .chain(self.servers.iter().map(Cluster::log))
+            .chain(nginx)
+            .collect::<Vec<_>>()
+            .join("\n----\n")
     }
 }
 
@@ -186,38 +205,72 @@ struct Storage {
 
 impl Storage {
     fn make(topology: &Topology, home: &Path) -> Self {
-        let none = Self { url: String::new(), sqlite: None, servers: Vec::new(), volume: None, wire: None };
-        let sqlite = |directory: &Path| format!("sqlite://{}", directory.join("orders.db").display());
+        let none = Self {
+            url: String::new(),
+            sqlite: None,
+            servers: Vec::new(),
+            volume: None,
+            wire: None,
+        };
+        let sqlite =
+            |directory: &Path| format!("sqlite://{}", directory.join("orders.db").display());
         let postgres = |place: Option<&Path>| {
             let server = Cluster::durable(place);
             server.execute(&format!("CREATE DATABASE {DATABASE}"));
             (server.url(DATABASE), vec![server])
         };
         match topology.place {
-            Place::Sqlite => Self { url: sqlite(home), sqlite: Some(sqlite(home)), ..none },
+            Place::Sqlite => Self {
+                url: sqlite(home),
+                sqlite: Some(sqlite(home)),
+                ..none
+            },
             Place::SqliteOnVolume => {
                 let volume = Volume::mount(64);
                 let url = sqlite(volume.path());
-                Self { url: url.clone(), sqlite: Some(url), volume: Some(volume), ..none }
+                Self {
+                    url: url.clone(),
+                    sqlite: Some(url),
+                    volume: Some(volume),
+                    ..none
+                }
             }
             Place::Postgres => {
                 let (url, servers) = postgres(None);
-                Self { url, servers, ..none }
+                Self {
+                    url,
+                    servers,
+                    ..none
+                }
             }
             Place::PostgresOnVolume => {
                 let volume = Volume::mount(128);
                 let (url, servers) = postgres(Some(volume.path()));
-                Self { url, servers, volume: Some(volume), ..none }
+                Self {
+                    url,
+                    servers,
+                    volume: Some(volume),
+                    ..none
+                }
             }
             Place::PostgresBehindProxy => {
                 let (direct, servers) = postgres(None);
                 let (wire, url) = Proxy::to(&direct);
-                Self { url, servers, wire: Some(wire), ..none }
+                Self {
+                    url,
+                    servers,
+                    wire: Some(wire),
+                    ..none
+                }
             }
             Place::PostgresPair => {
                 let (_, mut servers) = postgres(None);
                 servers.push(servers[0].standby());
-                Self { url: servers[0].failover_url(&servers[1], DATABASE), servers, ..none }
+                Self {
+                    url: servers[0].failover_url(&servers[1], DATABASE),
+                    servers,
+                    ..none
+                }
             }
         }
     }
@@ -226,27 +279,57 @@ impl Storage {
 /// Migrates the database, makes the shop's API key and connects the ERPs and the shops, all by the
 /// program itself.
 fn prepare(url: &str, hook: &str, promise: Promise) -> (String, EditingShop) {
-    let settings = [SECRET, woocommerce::SECRET, ("ORDERS_ERP_ALLOW_PRIVATE", "on")];
+    let settings = [
+        SECRET,
+        woocommerce::SECRET,
+        ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
+    ];
     let run = |arguments: &[&str]| {
         let done = process::run(url, arguments, &settings);
-        assert!(done.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
+        assert!(
+            done.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&done.stderr)
+        );
         String::from_utf8_lossy(&done.stdout).trim().to_owned()
     };
     run(&["migrate"]);
-    let api_key = run(&["key", "add", "--tenant", TENANT, "--client", CLIENT, "--scopes", SCOPES]);
-    let webhook = ["--kind", "webhook", "--url", hook, "--secret-env", SECRET.0, "--unknown-outcome", promise.word()];
+    let api_key = run(&[
+        "key", "add", "--tenant", TENANT, "--client", CLIENT, "--scopes", SCOPES,
+    ]);
+    let webhook = [
+        "--kind",
+        "webhook",
+        "--url",
+        hook,
+        "--secret-env",
+        SECRET.0,
+        "--unknown-outcome",
+        promise.word(),
+    ];
     run(&[&["erp", "set", "--tenant", TENANT], &webhook[..]].concat());
-    run(&[&["shop", "tell", "--tenant", TENANT, "--channel", CHANNEL], &webhook[..]].concat());
+    run(&[
+        &["shop", "tell", "--tenant", TENANT, "--channel", CHANNEL],
+        &webhook[..],
+    ]
+    .concat());
     (api_key, EditingShop::connect(run))
 }
 
 impl Service {
     fn new(task: Task, url: &str, topology: &Topology, home: &Path, number: usize) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-        let own = [SECRET, woocommerce::SECRET, ("ORDERS_BIND", &address.to_string())]
-            .map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let mut settings: Vec<(String, String)> =
-            SETTINGS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain(own).collect();
+        let own = [
+            SECRET,
+            woocommerce::SECRET,
+            ("ORDERS_BIND", &address.to_string()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let mut settings: Vec<(String, String)> = SETTINGS
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .chain(own)
+            .collect();
         let mut set = |name: &str, value: String| {
             settings.retain(|(known, _)| known != name);
             settings.push((name.to_owned(), value));
@@ -258,23 +341,43 @@ impl Service {
             set("ORDERS_POOL_SIZE", "2".to_owned());
             set("ORDERS_POOL_TIMEOUT", "50ms".to_owned());
         }
-        let clock = (topology.with == With::OwnClocks).then(|| home.join(format!("clock-{number}")));
+        let clock =
+            (topology.with == With::OwnClocks).then(|| home.join(format!("clock-{number}")));
         if let Some(file) = &clock {
             fs::write(file, "+0").expect("the directory is ours");
-            set("LD_PRELOAD", library().expect("looked for before the run").display().to_string());
+            set(
+                "LD_PRELOAD",
+                library()
+                    .expect("looked for before the run")
+                    .display()
+                    .to_string(),
+            );
             set("FAKETIME_TIMESTAMP_FILE", file.display().to_string());
             set("FAKETIME_CACHE_DURATION", "1".to_owned());
             // Setting the wall clock does not move the monotonic clock.
             set("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned());
         }
-        Self { task, url: url.to_owned(), settings, address, clock, process: None }
+        Self {
+            task,
+            url: url.to_owned(),
+            settings,
+            address,
+            clock,
+            process: None,
+        }
     }
 
     /// Makes an API key in its database.
     pub fn key(&self, tenant: &str, client: &str, scopes: &str) -> String {
-        let arguments = ["key", "add", "--tenant", tenant, "--client", client, "--scopes", scopes];
+        let arguments = [
+            "key", "add", "--tenant", tenant, "--client", client, "--scopes", scopes,
+        ];
         let made = process::run(&self.url, &arguments, &[]);
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        assert!(
+            made.status.success(),
+            "{}",
+            String::from_utf8_lossy(&made.stderr)
+        );
         String::from_utf8_lossy(&made.stdout).trim().to_owned()
     }
 
@@ -295,8 +398,11 @@ impl Service {
 
     /// Starts it, and waits for nothing.
     pub fn spawn(&mut self) {
-        let settings: Vec<(&str, &str)> =
-            self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let settings: Vec<(&str, &str)> = self
+            .settings
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .collect();
         self.process = Some(match self.task {
             Task::Serve => Process::spawn(&self.url, &settings),
             Task::Relay => Process::relay(&self.url, &settings),
@@ -326,7 +432,9 @@ impl Service {
 
     /// Whether it still runs.
     pub fn runs(&mut self) -> bool {
-        self.process.as_mut().is_some_and(|process| process.ended().is_none())
+        self.process
+            .as_mut()
+            .is_some_and(|process| process.ended().is_none())
     }
 
     /// What it has logged since it was started last.
@@ -337,6 +445,12 @@ impl Service {
 
 /// The path of libfaketime, if it is installed.
 pub fn library() -> Option<PathBuf> {
-    let places = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
-    places.map(|place| place.join("faketime/libfaketimeMT.so.1")).find(|file| file.is_file())
+    let places = fs::read_dir("/usr/lib")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    places
+        .map(|place| place.join("faketime/libfaketimeMT.so.1"))
+        .find(|file| file.is_file())
 }

@@ -45,7 +45,12 @@ impl Erp {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let file = home.join("erp");
         let process = spawn(address, &file, promise);
-        Self { address, file, promise, process }
+        Self {
+            address,
+            file,
+            promise,
+            process,
+        }
     }
 
     /// Its listen address.
@@ -72,7 +77,10 @@ impl Erp {
     /// How many orders it has created for each reference.
     pub fn orders(&self) -> BTreeMap<String, u32> {
         let mut orders = BTreeMap::new();
-        for order in read_journal(&self.file).into_iter().filter(Document::is_order) {
+        for order in read_journal(&self.file)
+            .into_iter()
+            .filter(Document::is_order)
+        {
             *orders.entry(order.reference).or_insert(0) += 1;
         }
         orders
@@ -80,13 +88,17 @@ impl Erp {
 
     /// The order's reference of every refund that it has booked, including duplicates.
     pub fn refunds(&self) -> Vec<String> {
-        let refunds = read_journal(&self.file).into_iter().filter(|document| document.kind == "refund.created");
+        let refunds = read_journal(&self.file)
+            .into_iter()
+            .filter(|document| document.kind == "refund.created");
         refunds.map(|refund| refund.reference).collect()
     }
 
     /// The external id of every shipment that the shop has recorded, including duplicates.
     pub fn parcels(&self) -> Vec<String> {
-        let shipments = read_journal(&self.file).into_iter().filter(|document| document.kind == "order.shipped");
+        let shipments = read_journal(&self.file)
+            .into_iter()
+            .filter(|document| document.kind == "order.shipped");
         shipments.map(|shipment| shipment.reference).collect()
     }
 }
@@ -108,14 +120,20 @@ fn spawn(address: SocketAddr, file: &Path, promise: Promise) -> Child {
         .stdin(Stdio::null())
         .spawn()
         .expect("the executable can be started again");
-    until(Duration::from_secs(20), "the ERP listens", || TcpStream::connect(address).is_ok());
+    until(Duration::from_secs(20), "the ERP listens", || {
+        TcpStream::connect(address).is_ok()
+    });
     child
 }
 
 /// The main function of the ERP's process.
 pub fn serve(port: u16, journal: &Path, promise: Promise) -> ! {
     // Never by reference, which would hide from the audit an order that was sent under two keys.
-    let deduplication = if promise == Promise::Resend { Deduplication::Key } else { Deduplication::Off };
+    let deduplication = if promise == Promise::Resend {
+        Deduplication::Key
+    } else {
+        Deduplication::Off
+    };
     let _erp = FakeErp::persistent(port, journal, deduplication);
     loop {
         thread::park();

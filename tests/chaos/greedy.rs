@@ -41,15 +41,23 @@ const WORKERS: usize = 8;
 /// Overloads the service while the shop sends orders. Returns the figures and the violations.
 pub fn overload(env: &Environment, shop: &Shop, percent: usize) -> (String, Vec<String>) {
     let service = &env.services[0];
-    let key = service.key("greedy", "greedy", "orders:write,orders:read,operations:read");
+    let key = service.key(
+        "greedy",
+        "greedy",
+        "orders:write,orders:read,operations:read",
+    );
     let bearer = format!("Bearer {key}");
     let get = |path| request("GET", path, &[("Authorization", &bearer)], "");
     fill(service.address, &key);
-    let signed_in =
-        http::exchange(service.address, &sign_in(&key), Duration::from_secs(20)).expect("the desk responds");
-    let cookie = signed_in.header("set-cookie").expect("the key opens the desk");
-    let (over, end) =
-        (AtomicBool::new(false), Instant::now() + Duration::from_secs((SECONDS * percent / 100).max(5) as u64));
+    let signed_in = http::exchange(service.address, &sign_in(&key), Duration::from_secs(20))
+        .expect("the desk responds");
+    let cookie = signed_in
+        .header("set-cookie")
+        .expect("the key opens the desk");
+    let (over, end) = (
+        AtomicBool::new(false),
+        Instant::now() + Duration::from_secs((SECONDS * percent / 100).max(5) as u64),
+    );
     let nginx = Nginx::start(&[service.address]);
     let mut took = Vec::new();
     let mut wrong = Vec::new();
@@ -68,8 +76,9 @@ pub fn overload(env: &Environment, shop: &Shop, percent: usize) -> (String, Vec<
             for ask in asks {
                 scope.spawn(move || take(service.address, iter::repeat(ask), over));
             }
-            let orders =
-                (0..LARGE_ORDERS).cycle().map(move |number| large_order(key, &format!("greedy-{worker}-{number}")));
+            let orders = (0..LARGE_ORDERS)
+                .cycle()
+                .map(move |number| large_order(key, &format!("greedy-{worker}-{number}")));
             scope.spawn(move || take(service.address, orders, over));
         }
         for number in 0.. {
@@ -77,7 +86,11 @@ pub fn overload(env: &Environment, shop: &Shop, percent: usize) -> (String, Vec<
                 break;
             }
             let begun = Instant::now();
-            let ended = shop.execute(&Intent::smallest(&format!("beside-{number}")), service.address, "honest");
+            let ended = shop.execute(
+                &Intent::smallest(&format!("beside-{number}")),
+                service.address,
+                "honest",
+            );
             took.push(begun.elapsed());
             if !matches!(ended, End::Completed(_)) {
                 wrong.push(format!("an order beside a greedy tenant: {ended:?}"));
@@ -89,13 +102,21 @@ pub fn overload(env: &Environment, shop: &Shop, percent: usize) -> (String, Vec<
     took.sort_unstable();
     let late = took[took.len() * 99 / 100];
     if late > MAX_P99 && release_build().is_some() {
-        wrong.push(format!("orders beside a greedy tenant had a p99 of {late:.2?}"));
+        wrong.push(format!(
+            "orders beside a greedy tenant had a p99 of {late:.2?}"
+        ));
     }
     let memory = memory(service.id());
     if memory > MAX_MEMORY {
         wrong.push(format!("the service took {memory} MB for a greedy tenant"));
     }
-    (format!("{} orders, p99 {late:.2?}, peak memory {memory} MB", took.len()), wrong)
+    (
+        format!(
+            "{} orders, p99 {late:.2?}, peak memory {memory} MB",
+            took.len()
+        ),
+        wrong,
+    )
 }
 
 /// Deletes the greedy tenant's rows, because the audit expects only the shop's.
@@ -104,7 +125,14 @@ fn clear(env: &Environment) {
     database.execute("UPDATE api_keys SET revoked_at = created_at WHERE tenant_id = 'greedy'");
     // The key cache expires after a second, and the requests in flight end well within the rest.
     pause(Duration::from_secs(8));
-    for table in ["order_names", "order_lines", "outbox", "operations", "claims", "orders"] {
+    for table in [
+        "order_names",
+        "order_lines",
+        "outbox",
+        "operations",
+        "claims",
+        "orders",
+    ] {
         database.execute(&format!("DELETE FROM {table} WHERE tenant_id = 'greedy'"));
     }
 }
@@ -112,17 +140,33 @@ fn clear(env: &Environment) {
 /// Some large orders, so that a list of them is large.
 fn fill(address: SocketAddr, key: &str) {
     for number in 0..20 {
-        let made = http::exchange(address, &large_order(key, &format!("large-{number}")), Duration::from_secs(20));
-        assert!(made.is_some_and(|response| response.status() == 201), "a large order is taken");
+        let made = http::exchange(
+            address,
+            &large_order(key, &format!("large-{number}")),
+            Duration::from_secs(20),
+        );
+        assert!(
+            made.is_some_and(|response| response.status() == 201),
+            "a large order is taken"
+        );
     }
 }
 
 fn large_order(key: &str, name: &str) -> Vec<u8> {
     let discount = format!(r#"{{"code":"{}"}}"#, "€".repeat(255));
     let discounts = vec![discount; 1_000].join(",");
-    let order =
-        format!(r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1}}],"discounts":[{discounts}]}}"#);
-    request("POST", "/v1/orders", &[("Authorization", &format!("Bearer {key}")), ("Idempotency-Key", name)], &order)
+    let order = format!(
+        r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1}}],"discounts":[{discounts}]}}"#
+    );
+    request(
+        "POST",
+        "/v1/orders",
+        &[
+            ("Authorization", &format!("Bearer {key}")),
+            ("Idempotency-Key", name),
+        ],
+        &order,
+    )
 }
 
 fn sign_in(key: &str) -> Vec<u8> {
@@ -174,6 +218,8 @@ fn flood_anonymously(address: SocketAddr, over: &AtomicBool) {
 fn memory(process: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok()).expect("Linux tells it") * 1024
+    line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok())
+        .expect("Linux tells it")
+        * 1024
         / 1_000_000
 }

@@ -15,7 +15,12 @@ pub const GUARDED: &str = "--guarded";
 /// Runs this program again with the same arguments, in a group of its own, and waits for it.
 pub fn run_guarded() -> ExitCode {
     let own = env::current_exe().expect("a program has a file");
-    let apart = || Command::new("unshare").args(["--mount", "true"]).stderr(Stdio::null()).status();
+    let apart = || {
+        Command::new("unshare")
+            .args(["--mount", "true"])
+            .stderr(Stdio::null())
+            .status()
+    };
     let mut bench = if apart().is_ok_and(|status| status.success()) {
         let mut bench = Command::new("unshare");
         bench.arg("--mount").arg(own);
@@ -23,7 +28,11 @@ pub fn run_guarded() -> ExitCode {
     } else {
         Command::new(own)
     };
-    bench.args(env::args_os().skip(1)).arg(GUARDED).stdin(Stdio::piped()).process_group(0);
+    bench
+        .args(env::args_os().skip(1))
+        .arg(GUARDED)
+        .stdin(Stdio::piped())
+        .process_group(0);
     let mut child = bench.spawn().expect("the suite can start itself");
     // Held until the child exits, because closing it makes the child kill its group.
     let line = child.stdin.take();
@@ -43,7 +52,9 @@ pub fn listen_for_the_end() {
         let group = format!("-{}", id());
         // The shell runs outside the group, so that it does not kill itself.
         let mut shell = Command::new("sh");
-        shell.args(["-c", "kill -KILL \"$1\"", "sh", &group]).process_group(0);
+        shell
+            .args(["-c", "kill -KILL \"$1\"", "sh", &group])
+            .process_group(0);
         drop(shell.status());
     });
 }

@@ -80,15 +80,26 @@ enum Task {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    if let Some(Task::Erp { port, file, promise }) = arguments.task {
-        let promise = if promise == Promise::Resend.word() { Promise::Resend } else { Promise::Lookup };
+    if let Some(Task::Erp {
+        port,
+        file,
+        promise,
+    }) = arguments.task
+    {
+        let promise = if promise == Promise::Resend.word() {
+            Promise::Resend
+        } else {
+            Promise::Lookup
+        };
         erp::serve(port, &file, promise);
     }
     if !arguments.guarded {
         return guard::run_guarded();
     }
     guard::listen_for_the_end();
-    let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(0..1_000_000_000));
+    let seed = arguments
+        .seed
+        .unwrap_or_else(|| fastrand::u64(0..1_000_000_000));
     let begun = Instant::now();
     println!("seed {seed}");
     if arguments.only.is_none() {
@@ -98,7 +109,9 @@ fn main() -> ExitCode {
     let mut report = Report::default();
     let mut rounds = 0;
     loop {
-        let in_time = || arguments.minutes == 0 || rounds == 0 || begun.elapsed() < minutes(arguments.minutes);
+        let in_time = || {
+            arguments.minutes == 0 || rounds == 0 || begun.elapsed() < minutes(arguments.minutes)
+        };
         if !round(&arguments, seed.wrapping_add(rounds), &mut report, in_time) {
             break;
         }
@@ -107,14 +120,31 @@ fn main() -> ExitCode {
             break;
         }
     }
-    let info = RunInfo { seed, rounds: rounds.max(1), took: begun.elapsed(), day: today() };
+    let info = RunInfo {
+        seed,
+        rounds: rounds.max(1),
+        took: begun.elapsed(),
+        day: today(),
+    };
     let page = report.page(&info);
     if let Some(file) = &arguments.report {
         fs::write(file, &page).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     }
-    let verdict = if report.is_good() { "every intent has one effect" } else { "FAILED" };
-    println!("{} intents in {:.0?}, seed {seed}: {verdict}", report.intents(), begun.elapsed());
-    if report.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let verdict = if report.is_good() {
+        "every intent has one effect"
+    } else {
+        "FAILED"
+    };
+    println!(
+        "{} intents in {:.0?}, seed {seed}: {verdict}",
+        report.intents(),
+        begun.elapsed()
+    );
+    if report.is_good() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 fn minutes(count: u64) -> Duration {
@@ -122,10 +152,27 @@ fn minutes(count: u64) -> Duration {
 }
 
 /// Runs every selected scenario once on each topology. Returns whether there was time for all.
-fn round(arguments: &Arguments, seed: u64, report: &mut Report, in_time: impl Fn() -> bool) -> bool {
-    let scale =
-        if arguments.short { Scale { families: 60, contention: 10 } } else { Scale { families: 160, contention: 100 } };
-    for scenario in SCENARIOS.iter().filter(|scenario| is_wanted(arguments, scenario)) {
+fn round(
+    arguments: &Arguments,
+    seed: u64,
+    report: &mut Report,
+    in_time: impl Fn() -> bool,
+) -> bool {
+    let scale = if arguments.short {
+        Scale {
+            families: 60,
+            contention: 10,
+        }
+    } else {
+        Scale {
+            families: 160,
+            contention: 100,
+        }
+    };
+    for scenario in SCENARIOS
+        .iter()
+        .filter(|scenario| is_wanted(arguments, scenario))
+    {
         for topology in scenario.topologies {
             if !in_time() {
                 return false;
@@ -138,8 +185,12 @@ fn round(arguments: &Arguments, seed: u64, report: &mut Report, in_time: impl Fn
             }
             let outcome = run::run(scenario, topology, seed, scale);
             if let Some(directory) = &arguments.journals {
-                let file = directory.join(format!("{}-{name}-{}-{seed}.jsonl", scenario.name, topology.processes));
-                fs::write(&file, &outcome.journal).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+                let file = directory.join(format!(
+                    "{}-{name}-{}-{seed}.jsonl",
+                    scenario.name, topology.processes
+                ));
+                fs::write(&file, &outcome.journal)
+                    .unwrap_or_else(|error| panic!("{}: {error}", file.display()));
             }
             let (counts, findings) = (&outcome.counts, &outcome.findings);
             println!(
@@ -178,7 +229,10 @@ fn is_wanted(arguments: &Arguments, scenario: &Scenario) -> bool {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the report bears the day on which it was made")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the report bears the day on which it was made"
+)]
 fn today() -> String {
     chrono::Utc::now().format("%Y-%m-%d").to_string()
 }

@@ -24,15 +24,23 @@ const FAULTY_ATTEMPTS: u32 = 5;
 
 /// Starts a proxy whose fault for a request depends only on the seed, `name`, the idempotency key
 /// and the number of the attempt, not on thread scheduling.
-pub fn proxy(seed: u64, name: &'static str, servers: Vec<SocketAddr>, faults: &'static [NetworkFault]) -> LossyProxy {
+pub fn proxy(
+    seed: u64,
+    name: &'static str,
+    servers: Vec<SocketAddr>,
+    faults: &'static [NetworkFault],
+) -> LossyProxy {
     let proxy = LossyProxy::round_robin(servers);
     let mut attempts: HashMap<String, u32> = HashMap::new();
     proxy.set_policy(move |request| {
-        let key = request.header("idempotency-key").unwrap_or_else(|| request.word(1));
+        let key = request
+            .header("idempotency-key")
+            .unwrap_or_else(|| request.word(1));
         let attempt = attempts.entry(key.clone()).or_default();
         *attempt += 1;
         let mut rng = seeded::of(seed, &[name, &key, &attempt.to_string()]);
-        let is_faulty = !faults.is_empty() && *attempt <= FAULTY_ATTEMPTS && rng.u32(0..100) < PERCENT;
+        let is_faulty =
+            !faults.is_empty() && *attempt <= FAULTY_ATTEMPTS && rng.u32(0..100) < PERCENT;
         is_faulty.then(|| (faults[rng.usize(0..faults.len())], rng))
     });
     proxy

@@ -47,7 +47,9 @@ impl Progress {
 
     /// Waits until the condition holds, at most for `limit`; returns whether it holds.
     pub fn wait(&self, limit: Duration, condition: impl Fn(&Counts) -> bool) -> bool {
-        let waited = self.changed.wait_timeout_while(self.lock(), limit, |counts| !condition(counts));
+        let waited = self
+            .changed
+            .wait_timeout_while(self.lock(), limit, |counts| !condition(counts));
         let (counts, _) = waited.unwrap_or_else(PoisonError::into_inner);
         condition(&counts)
     }
@@ -74,6 +76,9 @@ pub fn poll_until(limit: Duration, mut condition: impl FnMut() -> bool) -> bool 
 
 /// Sleeps, for a retry's backoff or the random delay before a disruption.
 pub fn pause(time: Duration) {
-    #[expect(clippy::disallowed_methods, reason = "the pause itself is what is wanted; no condition ends it")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the pause itself is what is wanted; no condition ends it"
+    )]
     std::thread::sleep(time);
 }

@@ -48,10 +48,23 @@ pub struct RunInfo {
 
 impl Report {
     /// Adds a run.
-    pub fn add(&mut self, scenario: &'static Scenario, database: &'static str, seed: u64, outcome: &Outcome) {
-        let found = self.lines.iter_mut().position(|line| line.scenario == scenario.name);
+    pub fn add(
+        &mut self,
+        scenario: &'static Scenario,
+        database: &'static str,
+        seed: u64,
+        outcome: &Outcome,
+    ) {
+        let found = self
+            .lines
+            .iter_mut()
+            .position(|line| line.scenario == scenario.name);
         let index = found.unwrap_or_else(|| {
-            self.lines.push(Line { scenario: scenario.name, about: scenario.about, ..Line::default() });
+            self.lines.push(Line {
+                scenario: scenario.name,
+                about: scenario.about,
+                ..Line::default()
+            });
             self.lines.len() - 1
         });
         let line = &mut self.lines[index];
@@ -67,10 +80,17 @@ impl Report {
         line.lost += findings.lost;
         line.recovery = line.recovery.max(outcome.recovery);
         if !outcome.figures.is_empty() {
-            self.figures.push(format!("{} on {database}: {}", scenario.name, outcome.figures));
+            self.figures.push(format!(
+                "{} on {database}: {}",
+                scenario.name, outcome.figures
+            ));
         }
-        self.wrong
-            .extend(findings.wrong.iter().map(|what| format!("{} on {database}, seed {seed}: {what}", scenario.name)));
+        self.wrong.extend(
+            findings
+                .wrong
+                .iter()
+                .map(|what| format!("{} on {database}, seed {seed}: {what}", scenario.name)),
+        );
     }
 
     /// Records a scenario that could not run here, and why.
@@ -93,7 +113,12 @@ impl Report {
 
     /// The page.
     pub fn page(&self, info: &RunInfo) -> String {
-        let RunInfo { seed, rounds, took, day } = info;
+        let RunInfo {
+            seed,
+            rounds,
+            took,
+            day,
+        } = info;
         let sum = self.lines.iter().fold(Line::default(), |sum, line| Line {
             runs: sum.runs + line.runs,
             disruptions: sum.disruptions + line.disruptions,
@@ -106,7 +131,15 @@ impl Report {
             recovery: sum.recovery.max(line.recovery),
             ..sum
         });
-        let Line { runs, intents, shipments, disruptions, duplicates, lost, .. } = &sum;
+        let Line {
+            runs,
+            intents,
+            shipments,
+            disruptions,
+            duplicates,
+            lost,
+            ..
+        } = &sum;
         let mut page = format!(
             "# Chaos report\n\n\
              {runs} runs with {intents} commands ({shipments} of them shipments) and {disruptions} disruptions: \
@@ -115,17 +148,29 @@ impl Report {
              The scenarios are defined in `tests/chaos/scenarios.rs`. Repeat one with \
              `cargo test --test chaos -- --only SCENARIO --seed SEED`.\n\n",
             took.as_secs() / 60,
-            if support::process::release_build().is_some() { "release" } else { "debug" },
+            if support::process::release_build().is_some() {
+                "release"
+            } else {
+                "debug"
+            },
             cores()
         );
         page += "| Scenario | Database | Intents | Requests | Replays | Duplicates | Lost | Recovery |\n";
         page += "|---|---|--:|--:|--:|--:|--:|--:|\n";
         for line in &self.lines {
-            row(&mut page, &format!("{} (`{}`)", line.about, line.scenario), line);
+            row(
+                &mut page,
+                &format!("{} (`{}`)", line.about, line.scenario),
+                line,
+            );
         }
         row(&mut page, "**Total**", &sum);
         page += NOTES;
-        list(&mut page, "The other tenant during the flood", &self.figures);
+        list(
+            &mut page,
+            "The other tenant during the flood",
+            &self.figures,
+        );
         list(&mut page, "Skipped", &self.left_out);
         list(&mut page, "Violations", &self.wrong);
         page
@@ -145,8 +190,19 @@ const NOTES: &str = "
 ";
 
 fn row(page: &mut String, name: &str, line: &Line) {
-    let Line { intents, sent, replays, duplicates, lost, .. } = line;
-    let database = if line.databases.len() > 1 { "both" } else { line.databases.first().copied().unwrap_or_default() };
+    let Line {
+        intents,
+        sent,
+        replays,
+        duplicates,
+        lost,
+        ..
+    } = line;
+    let database = if line.databases.len() > 1 {
+        "both"
+    } else {
+        line.databases.first().copied().unwrap_or_default()
+    };
     let recovery = line.recovery.as_secs_f64();
     writeln!(
         page,

@@ -57,17 +57,28 @@ pub struct Outcome {
 /// Runs a scenario once on one topology. A panic becomes a finding.
 pub fn run(scenario: &Scenario, topology: &Topology, seed: u64, scale: Scale) -> Outcome {
     let begun = Instant::now();
-    let result = catch_unwind(AssertUnwindSafe(|| run_and_audit(scenario, topology, seed, scale)));
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        run_and_audit(scenario, topology, seed, scale)
+    }));
     let mut outcome = result.unwrap_or_else(|panic| {
-        let findings = Findings { wrong: vec![words(&*panic)], ..Findings::default() };
-        Outcome { findings, ..Outcome::default() }
+        let findings = Findings {
+            wrong: vec![words(&*panic)],
+            ..Findings::default()
+        };
+        Outcome {
+            findings,
+            ..Outcome::default()
+        }
     });
     outcome.took = begun.elapsed();
     outcome
 }
 
 fn words(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+    let text = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or_else(|| panic.downcast_ref::<&str>().copied());
     text.unwrap_or("a panic without a message").to_owned()
 }
 
@@ -75,13 +86,30 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     let mut rng = seeded::of(seed, &["run", scenario.name]);
     // Each scenario derives different intents from the seed.
     let seed = rng.u64(..);
-    let promise = if rng.bool() { Promise::Lookup } else { Promise::Resend };
+    let promise = if rng.bool() {
+        Promise::Lookup
+    } else {
+        Promise::Resend
+    };
     let mut env = Environment::set(scenario, topology, seed, promise);
     let progress = Arc::new(Progress::default());
-    let shop = Shop::new(Journal::begin(env.home()), Arc::clone(&progress), seed, &env.api_key);
+    let shop = Shop::new(
+        Journal::begin(env.home()),
+        Arc::clone(&progress),
+        seed,
+        &env.api_key,
+    );
     let mut outcome = Outcome::default();
     let mut violations = match scenario.workload {
-        Workload::Orders(workers) => trade(scenario, &mut env, &shop, scale.families, workers, &mut rng, &mut outcome),
+        Workload::Orders(workers) => trade(
+            scenario,
+            &mut env,
+            &shop,
+            scale.families,
+            workers,
+            &mut rng,
+            &mut outcome,
+        ),
         Workload::Contention(contention) => contention(&env, &shop, scale.contention),
         Workload::Greedy(overload) => {
             let (figures, violations) = overload(&env, &shop, scale.contention);
@@ -100,7 +128,10 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     the_fault_was_real(scenario, &env, &mut outcome.findings);
     if !outcome.findings.wrong.is_empty() {
         let kept = keep(scenario, seed, &env, &shop, &outcome.findings);
-        outcome.findings.wrong.push(format!("the journal and the logs are in {}", kept.display()));
+        outcome.findings.wrong.push(format!(
+            "the journal and the logs are in {}",
+            kept.display()
+        ));
     }
     outcome
 }
@@ -119,7 +150,11 @@ fn trade(
     let front = env.front.address();
     // A lookup cannot show whether a payment or refund arrived, so it would become a dead letter.
     let pays = env.promise == Promise::Resend;
-    let disruptions = if scenario.disruptions.is_empty() { 0 } else { scenario.max_disruptions };
+    let disruptions = if scenario.disruptions.is_empty() {
+        0
+    } else {
+        scenario.max_disruptions
+    };
     let editing_shop = Arc::clone(&env.editing_shop);
     let direct = env.addresses();
     let edit = || loop {
@@ -133,16 +168,29 @@ fn trade(
         scope.spawn(|| shop.trade(front, families, workers, pays));
         for number in 1..=disruptions {
             let due = (families * number / (disruptions + 1)) as u64;
-            let gets_on = shop.progress.wait(LIMIT, |counts| counts.families >= due || counts.over);
-            assert!(gets_on, "the shop has come to {:?} within {LIMIT:?}", shop.progress.counts());
+            let gets_on = shop
+                .progress
+                .wait(LIMIT, |counts| counts.families >= due || counts.over);
+            assert!(
+                gets_on,
+                "the shop has come to {:?} within {LIMIT:?}",
+                shop.progress.counts()
+            );
             pause(Duration::from_millis(rng.u64(0..60)));
-            let gone =
-                disrupt(scenario.disruptions[(number - 1) % scenario.disruptions.len()], env, &shop.progress, rng);
+            let gone = disrupt(
+                scenario.disruptions[(number - 1) % scenario.disruptions.len()],
+                env,
+                &shop.progress,
+                rng,
+            );
             assert_recovered(env, shop, number);
             outcome.recovery = outcome.recovery.max(gone.elapsed());
             outcome.disruptions += 1;
         }
-        editors.into_iter().filter_map(|editor| editor.join().expect("an editor does not panic").err()).collect()
+        editors
+            .into_iter()
+            .filter_map(|editor| editor.join().expect("an editor does not panic").err())
+            .collect()
     });
     if disruptions == 0 {
         outcome.recovery = shop.progress.counts().longest;
@@ -153,28 +201,44 @@ fn trade(
 /// Every process becomes ready without a restart, and executes a new command.
 fn assert_recovered(env: &Environment, shop: &Shop, number: usize) {
     for (index, address) in env.addresses().into_iter().enumerate() {
-        let is_ready = || shop.get(address, "/readyz").is_some_and(|response| response.status() == 200);
+        let is_ready = || {
+            shop.get(address, "/readyz")
+                .is_some_and(|response| response.status() == 200)
+        };
         assert!(poll_until(LIMIT, is_ready), "{address} is ready again");
         let probe = Intent::smallest(&format!("probe-{number}-{index}"));
         let end = shop.execute(&probe, address, "probe");
-        assert!(matches!(end, End::Completed(_)), "{address} takes an order again: {end:?}");
+        assert!(
+            matches!(end, End::Completed(_)),
+            "{address} takes an order again: {end:?}"
+        );
     }
 }
 
 /// A fault that never happened proves nothing.
 fn the_fault_was_real(scenario: &Scenario, env: &Environment, findings: &mut Findings) {
-    for (client_faults, wire, whose) in
-        [(scenario.client_faults, &env.front, "shop"), (scenario.erp_faults, &env.erp_proxy, "ERP")]
-    {
+    for (client_faults, wire, whose) in [
+        (scenario.client_faults, &env.front, "shop"),
+        (scenario.erp_faults, &env.erp_proxy, "ERP"),
+    ] {
         if !client_faults.is_empty() && wire.faults() == 0 {
-            findings.wrong.push(format!("no network fault was injected on the side of the {whose}"));
+            findings.wrong.push(format!(
+                "no network fault was injected on the side of the {whose}"
+            ));
         }
     }
 }
 
 /// Keeps what is needed to understand a failure.
-fn keep(scenario: &Scenario, seed: u64, env: &Environment, shop: &Shop, findings: &Findings) -> PathBuf {
-    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("bench-{}-{seed}", scenario.name));
+fn keep(
+    scenario: &Scenario,
+    seed: u64,
+    env: &Environment,
+    shop: &Shop,
+    findings: &Findings,
+) -> PathBuf {
+    let place =
+        PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("bench-{}-{seed}", scenario.name));
     let kept = fs::create_dir_all(&place)
         .and_then(|()| fs::copy(shop.journal.path(), place.join("journal")).map(drop))
         .and_then(|()| fs::write(place.join("log"), env.logs()))

@@ -92,7 +92,11 @@ pub enum Place {
 
 impl Topology {
     const fn on(place: Place) -> Self {
-        Self { place, processes: 1, with: With::Nothing }
+        Self {
+            place,
+            processes: 1,
+            with: With::Nothing,
+        }
     }
 
     const fn processes(self, processes: usize) -> Self {
@@ -112,7 +116,9 @@ impl Topology {
         match self.place {
             Place::SqliteOnVolume | Place::PostgresOnVolume => Volume::lacking(),
             _ if self.with == With::Dns => Dns::lacking(),
-            _ if self.with == With::OwnClocks && library().is_none() => Some("libfaketime is not installed"),
+            _ if self.with == With::OwnClocks && library().is_none() => {
+                Some("libfaketime is not installed")
+            }
             _ => None,
         }
     }
@@ -121,9 +127,20 @@ impl Topology {
 const SQLITE: Topology = Topology::on(Place::Sqlite);
 const POSTGRES: Topology = Topology::on(Place::Postgres);
 const BOTH: &[Topology] = &[SQLITE, POSTGRES.processes(2)];
-const APART: &[Topology] =
-    &[Topology { with: With::RelayApart, ..SQLITE }, Topology { with: With::RelayApart, ..POSTGRES.processes(2) }];
-const BEHIND_NGINX: Topology = Topology { with: With::Nginx, ..POSTGRES.processes(3) };
+const APART: &[Topology] = &[
+    Topology {
+        with: With::RelayApart,
+        ..SQLITE
+    },
+    Topology {
+        with: With::RelayApart,
+        ..POSTGRES.processes(2)
+    },
+];
+const BEHIND_NGINX: Topology = Topology {
+    with: With::Nginx,
+    ..POSTGRES.processes(3)
+};
 /// No duplication: an ERP that ignores keys would rightly create two documents.
 const ERP_FAULTS: &[NetworkFault] = &[
     NetworkFault::RequestTruncated,
@@ -147,8 +164,17 @@ pub const BASELINE: Scenario = Scenario {
     short: false,
 };
 
-const fn wire(name: &'static str, about: &'static str, client_faults: &'static [NetworkFault]) -> Scenario {
-    Scenario { name, about, client_faults, ..BASELINE }
+const fn wire(
+    name: &'static str,
+    about: &'static str,
+    client_faults: &'static [NetworkFault],
+) -> Scenario {
+    Scenario {
+        name,
+        about,
+        client_faults,
+        ..BASELINE
+    }
 }
 
 const fn disruptions(
@@ -157,7 +183,13 @@ const fn disruptions(
     topologies: &'static [Topology],
     disruptions: &'static [Disruption],
 ) -> Scenario {
-    Scenario { name, about, topologies, disruptions, ..BASELINE }
+    Scenario {
+        name,
+        about,
+        topologies,
+        disruptions,
+        ..BASELINE
+    }
 }
 
 const fn contention(
@@ -166,35 +198,93 @@ const fn contention(
     topologies: &'static [Topology],
     contention: fn(&Environment, &Shop, usize) -> Vec<String>,
 ) -> Scenario {
-    Scenario { name, about, topologies, workload: Workload::Contention(contention), ..BASELINE }
+    Scenario {
+        name,
+        about,
+        topologies,
+        workload: Workload::Contention(contention),
+        ..BASELINE
+    }
 }
 
 /// All scenarios.
 pub const SCENARIOS: &[Scenario] = &[
-    wire("request-truncated", "request truncated", &[NetworkFault::RequestTruncated]),
-    wire("disconnected", "disconnect after the request", &[NetworkFault::Disconnected]),
-    wire("response-lost", "response lost after the commit", &[NetworkFault::ResponseLost]),
-    wire("response-truncated", "response truncated", &[NetworkFault::ResponseTruncated]),
-    wire("response-late", "response after the client's timeout", &[NetworkFault::ResponseLate]),
-    wire("request-duplicated", "request duplicated by a proxy", &[NetworkFault::Duplicated]),
-    Scenario { erp_faults: ERP_FAULTS, ..wire("erp-network", "ERP requests and responses lost or late", &[]) },
+    wire(
+        "request-truncated",
+        "request truncated",
+        &[NetworkFault::RequestTruncated],
+    ),
+    wire(
+        "disconnected",
+        "disconnect after the request",
+        &[NetworkFault::Disconnected],
+    ),
+    wire(
+        "response-lost",
+        "response lost after the commit",
+        &[NetworkFault::ResponseLost],
+    ),
+    wire(
+        "response-truncated",
+        "response truncated",
+        &[NetworkFault::ResponseTruncated],
+    ),
+    wire(
+        "response-late",
+        "response after the client's timeout",
+        &[NetworkFault::ResponseLate],
+    ),
+    wire(
+        "request-duplicated",
+        "request duplicated by a proxy",
+        &[NetworkFault::Duplicated],
+    ),
+    Scenario {
+        erp_faults: ERP_FAULTS,
+        ..wire(
+            "erp-network",
+            "ERP requests and responses lost or late",
+            &[],
+        )
+    },
     disruptions("erp-killed", "ERP killed", BOTH, &[Disruption::KillErp]),
     Scenario {
         erp_faults: ERP_FAULTS,
-        ..disruptions("relay-killed", "relay killed, ERP responses lost", APART, &[Disruption::KillRelay])
+        ..disruptions(
+            "relay-killed",
+            "relay killed, ERP responses lost",
+            APART,
+            &[Disruption::KillRelay],
+        )
     },
     Scenario {
         max_disruptions: 10,
-        ..disruptions("service-killed", "service killed under load", BOTH, &[Disruption::KillService])
+        ..disruptions(
+            "service-killed",
+            "service killed under load",
+            BOTH,
+            &[Disruption::KillService],
+        )
     },
-    disruptions("service-stopped", "SIGTERM under load", BOTH, &[Disruption::StopService]),
+    disruptions(
+        "service-stopped",
+        "SIGTERM under load",
+        BOTH,
+        &[Disruption::StopService],
+    ),
     disruptions(
         "nginx-retries",
         "nginx retries while processes die or freeze",
         &[
-            Topology { with: With::Nginx, ..POSTGRES.processes(2) },
+            Topology {
+                with: With::Nginx,
+                ..POSTGRES.processes(2)
+            },
             BEHIND_NGINX,
-            Topology { with: With::Nginx, ..POSTGRES.processes(4) },
+            Topology {
+                with: With::Nginx,
+                ..POSTGRES.processes(4)
+            },
         ],
         &[Disruption::FreezeService, Disruption::KillService],
     ),
@@ -265,7 +355,16 @@ pub const SCENARIOS: &[Scenario] = &[
         ..disruptions(
             "dns-outage",
             "ERP hostname unresolvable",
-            &[Topology { with: With::Dns, ..SQLITE }, Topology { with: With::Dns, ..POSTGRES }],
+            &[
+                Topology {
+                    with: With::Dns,
+                    ..SQLITE
+                },
+                Topology {
+                    with: With::Dns,
+                    ..POSTGRES
+                },
+            ],
             &[Disruption::BreakDns],
         )
     },
@@ -274,7 +373,10 @@ pub const SCENARIOS: &[Scenario] = &[
         ..disruptions(
             "disk-full",
             "database volume full",
-            &[Topology::on(Place::SqliteOnVolume), Topology::on(Place::PostgresOnVolume).processes(2)],
+            &[
+                Topology::on(Place::SqliteOnVolume),
+                Topology::on(Place::PostgresOnVolume).processes(2),
+            ],
             &[Disruption::FillDisk],
         )
     },
@@ -289,12 +391,20 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         max_disruptions: 3,
-        ..disruptions("orders-locked", "orders table locked", &[POSTGRES.processes(2)], &[Disruption::LockOrders])
+        ..disruptions(
+            "orders-locked",
+            "orders table locked",
+            &[POSTGRES.processes(2)],
+            &[Disruption::LockOrders],
+        )
     },
     disruptions(
         "clock-stepped",
         "host clock off by an hour",
-        &[Topology { with: With::OwnClocks, ..POSTGRES.processes(2) }],
+        &[Topology {
+            with: With::OwnClocks,
+            ..POSTGRES.processes(2)
+        }],
         &[Disruption::StepClock],
     ),
     Scenario {
@@ -303,8 +413,14 @@ pub const SCENARIOS: &[Scenario] = &[
             "clock-jumped",
             "host clock briefly a year ahead",
             &[
-                Topology { with: With::OwnClocks, ..SQLITE },
-                Topology { with: With::OwnClocks, ..POSTGRES.processes(2) },
+                Topology {
+                    with: With::OwnClocks,
+                    ..SQLITE
+                },
+                Topology {
+                    with: With::OwnClocks,
+                    ..POSTGRES.processes(2)
+                },
             ],
             &[Disruption::JumpClock],
         )
@@ -315,11 +431,19 @@ pub const SCENARIOS: &[Scenario] = &[
         ..disruptions(
             "pool-exhausted",
             "two connections for forty clients",
-            &[Topology { with: With::SmallPool, ..POSTGRES }],
+            &[Topology {
+                with: With::SmallPool,
+                ..POSTGRES
+            }],
             &[Disruption::LockOrders],
         )
     },
-    contention("one-key", "1,000 concurrent requests with one key", &[POSTGRES.processes(4)], contention::on_one_key),
+    contention(
+        "one-key",
+        "1,000 concurrent requests with one key",
+        &[POSTGRES.processes(4)],
+        contention::on_one_key,
+    ),
     Scenario {
         short: true,
         ..contention(
@@ -337,9 +461,19 @@ pub const SCENARIOS: &[Scenario] = &[
     ),
     Scenario {
         workload: Workload::Greedy(greedy::overload),
-        ..disruptions("greedy", "one tenant and 2,000 anonymous clients flood", &[SQLITE, POSTGRES], &[])
+        ..disruptions(
+            "greedy",
+            "one tenant and 2,000 anonymous clients flood",
+            &[SQLITE, POSTGRES],
+            &[],
+        )
     },
-    contention("client-disconnects", "client disconnects at 200 points", BOTH, contention::client_disconnects),
+    contention(
+        "client-disconnects",
+        "client disconnects at 200 points",
+        BOTH,
+        contention::client_disconnects,
+    ),
     Scenario {
         client_faults: ALL,
         erp_faults: ERP_FAULTS,
@@ -348,7 +482,11 @@ pub const SCENARIOS: &[Scenario] = &[
             "mixed-sqlite",
             "network faults and process kills combined",
             &[SQLITE],
-            &[Disruption::KillService, Disruption::KillErp, Disruption::StopService],
+            &[
+                Disruption::KillService,
+                Disruption::KillErp,
+                Disruption::StopService,
+            ],
         )
     },
     Scenario {

@@ -12,6 +12,8 @@ pub fn of(seed: u64, parts: &[&str]) -> Rng {
         hash.update(part);
     }
     let first = hash.finalize();
-    let bytes = first[..8].try_into().expect("a SHA-256 has more than eight bytes");
+    let bytes = first[..8]
+        .try_into()
+        .expect("a SHA-256 has more than eight bytes");
     Rng::with_seed(u64::from_be_bytes(bytes))
 }

@@ -67,7 +67,12 @@ pub struct Shop {
 impl Shop {
     /// A shop with this API key.
     pub fn new(journal: Journal, progress: Arc<Progress>, seed: u64, api_key: &str) -> Self {
-        Self { journal, progress, seed, authorization: format!("Bearer {api_key}") }
+        Self {
+            journal,
+            progress,
+            seed,
+            authorization: format!("Bearer {api_key}"),
+        }
     }
 
     /// Generates and executes this many families of intents, with this many concurrent workers.
@@ -94,7 +99,9 @@ impl Shop {
     }
 
     fn execute_family(&self, family: &Family, front: SocketAddr, client: &str) {
-        let End::Completed(response) = self.execute(&family.order, front, client) else { return };
+        let End::Completed(response) = self.execute(&family.order, front, client) else {
+            return;
+        };
         if let Some(follower) = family.follower(&response) {
             self.execute(&follower, front, client);
         }
@@ -121,13 +128,15 @@ impl Shop {
                     self.progress.add(|counts| {
                         counts.completed += 1;
                         counts.replays += u64::from(replayed);
-                        let late = first_failure.map_or(Duration::ZERO, |failed: Instant| failed.elapsed());
+                        let late = first_failure
+                            .map_or(Duration::ZERO, |failed: Instant| failed.elapsed());
                         counts.longest = counts.longest.max(late);
                     });
                     return End::Completed(response);
                 }
                 Verdict::Conflict => {
-                    self.journal.fail(intent, client, number, "IdempotencyKeyConflict");
+                    self.journal
+                        .fail(intent, client, number, "IdempotencyKeyConflict");
                     return End::Conflict;
                 }
                 Verdict::Unexpected(what) => {
@@ -135,7 +144,12 @@ impl Shop {
                     return End::Unexpected(what);
                 }
                 Verdict::Again { after, unavailable } => {
-                    self.journal.info(intent, client, number, response.as_ref().map(Message::status));
+                    self.journal.info(
+                        intent,
+                        client,
+                        number,
+                        response.as_ref().map(Message::status),
+                    );
                     first_failure.get_or_insert_with(Instant::now);
                     self.progress.add(|counts| {
                         counts.failed += 1;
@@ -155,7 +169,9 @@ impl Shop {
 
     /// Exponential backoff with full jitter, added to the response's `Retry-After`.
     fn pause(&self, intent: &Intent, attempt: u32, after: Duration) -> Duration {
-        let limit = FIRST_PAUSE.saturating_mul(1 << attempt.min(10)).min(LONGEST_PAUSE);
+        let limit = FIRST_PAUSE
+            .saturating_mul(1 << attempt.min(10))
+            .min(LONGEST_PAUSE);
         let mut rng = seeded::of(self.seed, &["pause", &intent.key, &attempt.to_string()]);
         after + limit.mul_f64(rng.f64())
     }
@@ -171,7 +187,10 @@ impl Shop {
     }
 
     fn bytes(&self, method: &str, path: &str, key: &str, body: &str) -> Vec<u8> {
-        let headers = [("Authorization", self.authorization.as_str()), ("Idempotency-Key", key)];
+        let headers = [
+            ("Authorization", self.authorization.as_str()),
+            ("Idempotency-Key", key),
+        ];
         http::request(method, path, &headers, body)
     }
 
@@ -191,17 +210,38 @@ enum Verdict {
 }
 
 fn judge(response: Option<&Message>) -> Verdict {
-    let Some(message) = response else { return Verdict::Again { after: Duration::ZERO, unavailable: false } };
+    let Some(message) = response else {
+        return Verdict::Again {
+            after: Duration::ZERO,
+            unavailable: false,
+        };
+    };
     let status = message.status();
     if let Some(replayed) = message.header("idempotent-replayed") {
-        return Verdict::Stored { response: stored_response(message), replayed: replayed == "true" };
+        return Verdict::Stored {
+            response: stored_response(message),
+            replayed: replayed == "true",
+        };
     }
-    let is_in_progress = status == 409 && message.body().contains(r#""error":"IdempotencyKeyInProgress""#);
+    let is_in_progress = status == 409
+        && message
+            .body()
+            .contains(r#""error":"IdempotencyKeyInProgress""#);
     if is_in_progress || matches!(status, 408 | 425 | 429 | 500..=599) {
-        let seconds = message.header("retry-after").and_then(|seconds| seconds.parse().ok()).unwrap_or(0);
-        return Verdict::Again { after: Duration::from_secs(seconds), unavailable: status >= 500 };
+        let seconds = message
+            .header("retry-after")
+            .and_then(|seconds| seconds.parse().ok())
+            .unwrap_or(0);
+        return Verdict::Again {
+            after: Duration::from_secs(seconds),
+            unavailable: status >= 500,
+        };
     }
-    if status == 409 && message.body().contains(r#""error":"IdempotencyKeyConflict""#) {
+    if status == 409
+        && message
+            .body()
+            .contains(r#""error":"IdempotencyKeyConflict""#)
+    {
         return Verdict::Conflict;
     }
     Verdict::Unexpected(format!("{status}: {}", message.body()))

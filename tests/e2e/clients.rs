@@ -40,13 +40,22 @@ impl Client {
             .stdout(Stdio::piped())
             .spawn()
             .expect("make test-clients installs it");
-        client.stdin.take().expect("it is a pipe").write_all(order.as_bytes()).expect("it reads the order");
+        client
+            .stdin
+            .take()
+            .expect("it is a pipe")
+            .write_all(order.as_bytes())
+            .expect("it reads the order");
         let Output { status, stdout, .. } = client.wait_with_output().expect("it ends");
         let said = String::from_utf8(stdout).expect("it prints text");
-        let has_failure = [" pending: ", " rejected: ", " duplicate: "].iter().any(|state| said.contains(state));
+        let has_failure = [" pending: ", " rejected: ", " duplicate: "]
+            .iter()
+            .any(|state| said.contains(state));
         assert_eq!(status.code(), Some(i32::from(has_failure)), "{said}");
         let lines = said.lines().filter_map(|line| line.split_once(' '));
-        lines.map(|(key, became)| (key.to_owned(), became.to_owned())).collect()
+        lines
+            .map(|(key, became)| (key.to_owned(), became.to_owned()))
+            .collect()
     }
 
     /// As [`Client::run`], where there is one order to send.
@@ -59,8 +68,15 @@ impl Client {
     /// The names of what it has not done yet.
     fn waiting(&self) -> Vec<String> {
         let files = fs::read_dir(self.folder.path()).expect("the folder is there");
-        let names = files.map(|file| file.expect("it can be read").file_name().into_string().expect("text"));
-        names.filter_map(|name| Some(name.strip_suffix(".json")?.to_owned())).collect()
+        let names = files.map(|file| {
+            file.expect("it can be read")
+                .file_name()
+                .into_string()
+                .expect("text")
+        });
+        names
+            .filter_map(|name| Some(name.strip_suffix(".json")?.to_owned()))
+            .collect()
     }
 }
 
@@ -69,13 +85,24 @@ impl Client {
 const ORDER: &str = r#"{"customerId":"cus_1","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#;
 
 /// An order as shops should send it: `channel` and `externalOrderId` are its identity.
-const NAMED: &str =
-    r#"{"channel":"web","externalOrderId":"1","customerId":"cus_1","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#;
+const NAMED: &str = r#"{"channel":"web","externalOrderId":"1","customerId":"cus_1","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#;
 
 fn new_key(database: &Database) -> String {
-    let wanted = ["key", "add", "--tenant", "acme", "--client", "shop", "--scopes", "orders:write"];
+    let wanted = [
+        "key",
+        "add",
+        "--tenant",
+        "acme",
+        "--client",
+        "shop",
+        "--scopes",
+        "orders:write",
+    ];
     let made = process::run(database.url(), &wanted, &[]);
-    String::from_utf8(made.stdout).expect("a key is text").trim().to_owned()
+    String::from_utf8(made.stdout)
+        .expect("a key is text")
+        .trim()
+        .to_owned()
 }
 
 fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
@@ -84,9 +111,19 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
     let key = new_key(&database);
     let proxy = LossyProxy::to(service.address());
     let folder = tempfile::tempdir().expect("a directory for the intents");
-    let client = Client { start, folder, url: format!("http://{}", proxy.address()), key };
+    let client = Client {
+        start,
+        folder,
+        url: format!("http://{}", proxy.address()),
+        key,
+    };
     let orders = || database.rows("SELECT order_id FROM orders ORDER BY created_at");
-    let link = |index: usize| format!("/v1/orders/{}", orders()[index]["order_id"].as_str().expect("an id"));
+    let link = |index: usize| {
+        format!(
+            "/v1/orders/{}",
+            orders()[index]["order_id"].as_str().expect("an id")
+        )
+    };
 
     // The order is made by the first request, and its answer gets through at the fifth.
     proxy.script(&[
@@ -96,7 +133,10 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
         NetworkFault::RequestTruncated,
     ]);
     assert_eq!(client.send(ORDER, PATIENT).1, link(0));
-    assert_eq!((orders().len(), proxy.requests(), client.waiting().len()), (1, 5, 0));
+    assert_eq!(
+        (orders().len(), proxy.requests(), client.waiting().len()),
+        (1, 5, 0)
+    );
 
     // Its timeout ends before there is an answer. The next run, with nothing new, learns that the
     // order was made.
@@ -104,27 +144,51 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
     let (key, became) = client.send(ORDER, "0");
     assert_eq!(
         (became.as_str(), client.waiting()),
-        ("pending: outcome unknown, the next run retries", vec![key.clone()])
+        (
+            "pending: outcome unknown, the next run retries",
+            vec![key.clone()]
+        )
     );
     // A second is more than it has, and it does not ask before that is over.
     proxy.script(&[NetworkFault::ErrorPage]);
     assert_eq!(client.send("", "0.9"), (key.clone(), became));
-    assert_eq!((client.send("", PATIENT), orders().len()), ((key, link(1)), 2));
+    assert_eq!(
+        (client.send("", PATIENT), orders().len()),
+        ((key, link(1)), 2)
+    );
 
     // A purchase under a second key is the order that there is; what the rules reject is done, and
     // sent no more.
     assert_eq!(client.send(NAMED, PATIENT).1, link(2));
     let (key, summary) = client.send(NAMED, PATIENT);
-    assert!(summary.starts_with(&format!("duplicate: {} ", link(2))), "{summary}");
-    assert!(client.folder.path().join(format!("{key}.duplicate")).exists());
+    assert!(
+        summary.starts_with(&format!("duplicate: {} ", link(2))),
+        "{summary}"
+    );
+    assert!(
+        client
+            .folder
+            .path()
+            .join(format!("{key}.duplicate"))
+            .exists()
+    );
     let malformed = client.send("{", PATIENT).1;
-    assert!(malformed.starts_with("rejected: MalformedRequest: "), "{malformed}");
+    assert!(
+        malformed.starts_with("rejected: MalformedRequest: "),
+        "{malformed}"
+    );
     let rejected = client.send(r#"{"customerId":"cus_1"}"#, PATIENT).1;
-    assert!(rejected.starts_with("rejected: InvalidRequest: "), "{rejected}");
+    assert!(
+        rejected.starts_with("rejected: InvalidRequest: "),
+        "{rejected}"
+    );
     assert_eq!((client.run("", PATIENT), orders().len()), (Vec::new(), 3));
 
     // A key that is not valid costs no order: it waits for a valid one.
-    let unauthenticated = Client { key: "osk_0".to_owned(), ..client };
+    let unauthenticated = Client {
+        key: "osk_0".to_owned(),
+        ..client
+    };
     let (key, became) = unauthenticated.send(ORDER, PATIENT);
     assert!(became.starts_with("pending: 401 "), "{became}");
     assert_eq!(unauthenticated.waiting(), [key]);
@@ -136,9 +200,17 @@ fn keeps_the_order_until_the_url_is_right(start: &'static [&'static str]) {
     let service = Process::serve(database.url(), &[]);
     let folder = tempfile::tempdir().expect("a directory for the intents");
     let url = format!("http://{}/", service.address());
-    let mistyped = Client { start, folder, url: format!("{url}v1"), key: new_key(&database) };
+    let mistyped = Client {
+        start,
+        folder,
+        url: format!("{url}v1"),
+        key: new_key(&database),
+    };
     let (key, summary) = mistyped.send(ORDER, PATIENT);
-    assert!(summary.starts_with("pending: 404 ") && summary.contains("/v1/v1/orders"), "{summary}");
+    assert!(
+        summary.starts_with("pending: 404 ") && summary.contains("/v1/v1/orders"),
+        "{summary}"
+    );
 
     // The slash at the end of the corrected URL does no harm.
     let corrected = Client { url, ..mistyped };
@@ -150,9 +222,16 @@ fn deletes_an_expired_order_only_if_it_exists(start: &'static [&'static str]) {
     let database = Database::empty(Dialect::Sqlite);
     let service = Process::serve(database.url(), &[]);
     let folder = tempfile::tempdir().expect("a directory for the intents");
-    let client = Client { start, folder, url: format!("http://{}", service.address()), key: new_key(&database) };
-    for (order, expected, is_kept) in [(ORDER, "/v1/orders/", false), ("{}", "rejected: IdempotencyKeyExpired: ", true)]
-    {
+    let client = Client {
+        start,
+        folder,
+        url: format!("http://{}", service.address()),
+        key: new_key(&database),
+    };
+    for (order, expected, is_kept) in [
+        (ORDER, "/v1/orders/", false),
+        ("{}", "rejected: IdempotencyKeyExpired: ", true),
+    ] {
         let file = client.folder.path().join(client.send(order, PATIENT).0);
         // As if the response had been lost, and the next run came after the TTL.
         if is_kept {
@@ -205,7 +284,10 @@ struct Receiver(Child);
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).expect("it can be stopped");
+        self.0
+            .kill()
+            .and_then(|()| self.0.wait())
+            .expect("it can be stopped");
     }
 }
 
@@ -213,36 +295,62 @@ impl Drop for Receiver {
 /// old copy.
 #[test]
 fn receiver_deduplicates_an_order_from_two_databases() {
-    let (home, port) = (tempfile::tempdir().expect("a directory"), free_port().to_string());
+    let (home, port) = (
+        tempfile::tempdir().expect("a directory"),
+        free_port().to_string(),
+    );
     let erp = home.path().join("erp.db").display().to_string();
     let secret = ("ORDERS_SECRET_ACME", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
     let mut receiver = Command::new("python3");
-    receiver.args(["docs/clients/erp_receiver.py", &port, &erp]).current_dir(env!("CARGO_MANIFEST_DIR")).envs([secret]);
+    receiver
+        .args(["docs/clients/erp_receiver.py", &port, &erp])
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .envs([secret]);
     let _receiver = Receiver(receiver.spawn().expect("make test-clients installs Python"));
 
     // The service is rotating the secret, and the receiver still has the old one.
     let new = (secret.0, "bmV3bmV3bmV3bmV3bmV3bmV3bmV3bmV3");
     let previous = ("ORDERS_SECRET_ACME_PREVIOUS", secret.1);
-    let settings = [new, previous, ("ORDERS_ERP_ALLOW_PRIVATE", "on"), ("ORDERS_RELAY", "on")];
+    let settings = [
+        new,
+        previous,
+        ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
+        ("ORDERS_RELAY", "on"),
+    ];
     let url = format!("http://127.0.0.1:{port}/orders");
-    let mut set = vec!["erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url];
+    let mut set = vec![
+        "erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url,
+    ];
     set.extend(["--secret-env", secret.0, "--unknown-outcome", "lookup"]);
     for dialect in [Dialect::Sqlite, Dialect::Postgres] {
         let database = Database::empty(dialect);
         let service = Process::serve(database.url(), &settings);
         let key = new_key(&database);
-        let is_done = |task: &[&str]| process::run(database.url(), task, &settings).status.success();
+        let is_done = |task: &[&str]| {
+            process::run(database.url(), task, &settings)
+                .status
+                .success()
+        };
         assert!(is_done(&set));
-        until(Duration::from_mins(1), "the receiver answers a signed look", || {
-            is_done(&["erp", "check", "--tenant", "acme"])
-        });
+        until(
+            Duration::from_mins(1),
+            "the receiver answers a signed look",
+            || is_done(&["erp", "check", "--tenant", "acme"]),
+        );
         let folder = tempfile::tempdir().expect("a directory for the intents");
         let start = &["python3", "docs/clients/order_client.py"];
-        Client { start, folder, url: format!("http://{}", service.address()), key }.send(NAMED, PATIENT);
+        Client {
+            start,
+            folder,
+            url: format!("http://{}", service.address()),
+            key,
+        }
+        .send(NAMED, PATIENT);
         until(Duration::from_mins(1), "the ERP has the order", || {
             database.rows("SELECT erp_reference FROM orders") == [json!({"erp_reference": "SO-1"})]
         });
     }
-    let documents = Database::guest(&format!("sqlite://{erp}")).rows("SELECT number, name FROM documents");
+    let documents =
+        Database::guest(&format!("sqlite://{erp}")).rows("SELECT number, name FROM documents");
     assert_eq!(documents, [json!({"number": 1, "name": "order web/1"})]);
 }

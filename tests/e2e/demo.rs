@@ -24,7 +24,11 @@ async fn main() {
     println!("Starting an ERP (Tryton), the order service and a shop (Vendure) ...");
     let (tryton, database) = (Tryton::start(), Database::migrated(Dialect::Sqlite));
     let (service, key) = serve(&database, &tryton, tryton.address());
-    let desk = new_key(&database, "desk", "orders:read,orders:write,operations:read,operations:manage");
+    let desk = new_key(
+        &database,
+        "desk",
+        "orders:read,orders:write,operations:read,operations:manage",
+    );
     let shop = Shop::open(service.address(), &key);
     tell(&database, shop.address());
     println!(
@@ -48,8 +52,9 @@ async fn ship_sales(tryton: &Tryton, database: &Database, shop: &Shop) {
          WHERE state IN ('confirmed', 'processing', 'done') ORDER BY CAST(number AS INTEGER)";
     let mut printed = 0;
     loop {
-        let sales =
-            eventually(A_YEAR, "a sale", async || Some(tryton.rows(confirmed)).filter(|sales| sales.len() > printed));
+        let sales = eventually(A_YEAR, "a sale", async || {
+            Some(tryton.rows(confirmed)).filter(|sales| sales.len() > printed)
+        });
         for sale in &sales.await[printed..] {
             let text = |name: &str| sale[name].as_str().unwrap_or_default().to_owned();
             println!(
@@ -73,14 +78,21 @@ async fn ship(tryton: &Tryton, database: &Database, shop: &Shop, reference: &str
     ));
     let (number, mut shipped) = (reference.trim_start_matches("shop/"), 0);
     for line in lines {
-        let qty = line["qty"].as_u64().and_then(|qty| u32::try_from(qty).ok()).expect("the shop sells whole pieces");
+        let qty = line["qty"]
+            .as_u64()
+            .and_then(|qty| u32::try_from(qty).ok())
+            .expect("the shop sells whole pieces");
         let tracking = format!("JD{:08}", database.count("shipments") + 1);
         tryton.ship(reference, qty - shipped, Some(&tracking));
         shipped = qty;
         println!("Tryton: a parcel of {number} has left, DHL {tracking}");
         poll_now(database);
-        let is_shown = async || Some(shop.shows(number)).filter(|order| order.to_string().contains(&tracking));
+        let is_shown =
+            async || Some(shop.shows(number)).filter(|order| order.to_string().contains(&tracking));
         let order = eventually(A_YEAR, "the parcel in the shop", is_shown).await;
-        println!("Shop:   order {number} is {}, and shows {tracking}", order["state"].as_str().unwrap_or_default());
+        println!(
+            "Shop:   order {number} is {}, and shows {tracking}",
+            order["state"].as_str().unwrap_or_default()
+        );
     }
 }

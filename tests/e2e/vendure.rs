@@ -39,17 +39,21 @@ fn sell(dialect: Dialect) {
         to_erp.lose_response_to(lost);
         bought.push(shop.buy(basket));
         until(LIMIT, "the order is confirmed", || {
-            database.count("orders WHERE status = 'confirmed'") == i64::try_from(bought.len()).expect("there are few")
+            database.count("orders WHERE status = 'confirmed'")
+                == i64::try_from(bought.len()).expect("there are few")
         });
     }
 
     let lost = PURCHASES.len();
     assert_eq!((to_service.faults(), to_erp.faults()), (lost, lost));
-    assert_eq!((to_service.posts("/v1/orders"), to_erp.posts("/sale.sale?")), (2 * lost, lost));
-    let orders = database.rows("SELECT external_order_id, document FROM orders ORDER BY created_at");
+    assert_eq!(
+        (to_service.posts("/v1/orders"), to_erp.posts("/sale.sale?")),
+        (2 * lost, lost)
+    );
+    let orders =
+        database.rows("SELECT external_order_id, document FROM orders ORDER BY created_at");
     assert_eq!(orders.iter().map(order).collect::<Vec<_>>(), bought);
-    let sales =
-        "SELECT substr(web_id, 6) AS number, printf('%.2f', total_amount_cache) AS total FROM sale_sale ORDER BY id";
+    let sales = "SELECT substr(web_id, 6) AS number, printf('%.2f', total_amount_cache) AS total FROM sale_sale ORDER BY id";
     assert_eq!(tryton.rows(sales), bought);
 
     let numbers = [0, 1].map(|at| bought[at]["number"].as_str().expect("a number is text"));
@@ -58,7 +62,13 @@ fn sell(dialect: Dialect) {
 
 /// The two mugs of one order leave one after the other, the second without its number at first. The
 /// staff cancel another order.
-fn ship_and_cancel(tryton: &Tryton, to_erp: &LossyProxy, database: &Database, shop: &Shop, [mugs, other]: [&str; 2]) {
+fn ship_and_cancel(
+    tryton: &Tryton,
+    to_erp: &LossyProxy,
+    database: &Database,
+    shop: &Shop,
+    [mugs, other]: [&str; 2],
+) {
     let to_shop = LossyProxy::to(shop.address());
     tell(database, to_shop.address());
     let heard = || database.count("outbox WHERE destination = 'shop:shop' AND state = 'delivered'");
@@ -68,32 +78,60 @@ fn ship_and_cancel(tryton: &Tryton, to_erp: &LossyProxy, database: &Database, sh
         act();
         to_erp.lose_response_to("GET ");
         poll_now(database);
-        until(LIMIT, "an answer of the ERP is lost", || to_erp.faults() > lost);
+        until(LIMIT, "an answer of the ERP is lost", || {
+            to_erp.faults() > lost
+        });
         poll_now(database);
         until(LIMIT, "the shop has heard of it", || heard() > before);
     };
-    let parcel = |number: &str| json!({"method": "DHL", "trackingCode": number, "lines": [{"quantity": 1}]});
+    let parcel =
+        |number: &str| json!({"method": "DHL", "trackingCode": number, "lines": [{"quantity": 1}]});
     let (sale, mut shipment) = (format!("shop/{mugs}"), 0);
 
     reaches_the_shop(&mut || shipment = tryton.ship(&sale, 1, Some("JD01")));
-    assert_eq!(shop.shows(mugs), json!({"state": "PartiallyShipped", "fulfillments": [parcel("JD01")]}));
+    assert_eq!(
+        shop.shows(mugs),
+        json!({"state": "PartiallyShipped", "fulfillments": [parcel("JD01")]})
+    );
     reaches_the_shop(&mut || shipment = tryton.ship(&sale, 1, None));
     reaches_the_shop(&mut || {
-        tryton.staff(&format!("PUT stock.shipment.out/{shipment}"), &json!({"shipping_reference": "JD02"}));
+        tryton.staff(
+            &format!("PUT stock.shipment.out/{shipment}"),
+            &json!({"shipping_reference": "JD02"}),
+        );
     });
     reaches_the_shop(&mut || tryton.cancel(&format!("shop/{other}")));
 
-    assert_eq!(shop.shows(mugs), json!({"state": "Shipped", "fulfillments": [parcel("JD01"), parcel("JD02")]}));
-    assert_eq!(shop.shows(other), json!({"state": "Cancelled", "fulfillments": []}));
-    assert_eq!((to_shop.faults(), to_shop.posts("/order-service")), (4, 5), "only the cancel is sent twice");
-    assert_eq!((database.count("shipments"), database.count("orders WHERE status = 'cancelled'")), (2, 1));
+    assert_eq!(
+        shop.shows(mugs),
+        json!({"state": "Shipped", "fulfillments": [parcel("JD01"), parcel("JD02")]})
+    );
+    assert_eq!(
+        shop.shows(other),
+        json!({"state": "Cancelled", "fulfillments": []})
+    );
+    assert_eq!(
+        (to_shop.faults(), to_shop.posts("/order-service")),
+        (4, 5),
+        "only the cancel is sent twice"
+    );
+    assert_eq!(
+        (
+            database.count("shipments"),
+            database.count("orders WHERE status = 'cancelled'")
+        ),
+        (2, 1)
+    );
 }
 
 /// The shop's number and the total of an order of the service.
 fn order(row: &Value) -> Value {
     let document = row["document"].as_str().expect("a document is text");
     let document: Value = serde_json::from_str(document).expect("a document is JSON");
-    let total: Decimal = document["totals"]["gross"].as_str().and_then(|gross| gross.parse().ok()).expect("an amount");
+    let total: Decimal = document["totals"]["gross"]
+        .as_str()
+        .and_then(|gross| gross.parse().ok())
+        .expect("an amount");
     json!({"number": row["external_order_id"], "total": format!("{total:.2}")})
 }
 

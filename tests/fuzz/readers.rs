@@ -20,9 +20,17 @@ pub fn read(sent: &[u8]) {
 
 /// An accepted key parses to the same key when quoted.
 fn idempotency_key(sent: &[u8]) {
-    let Ok(key) = IdempotencyKey::from_headers(&[sent]) else { return };
-    let quoted = format!("\"{}\"", key.as_str().replace('\\', "\\\\").replace('"', "\\\""));
-    assert_eq!(IdempotencyKey::from_headers(&[quoted.as_bytes()]).ok(), Some(key));
+    let Ok(key) = IdempotencyKey::from_headers(&[sent]) else {
+        return;
+    };
+    let quoted = format!(
+        "\"{}\"",
+        key.as_str().replace('\\', "\\\\").replace('"', "\\\"")
+    );
+    assert_eq!(
+        IdempotencyKey::from_headers(&[quoted.as_bytes()]).ok(),
+        Some(key)
+    );
 }
 
 /// Accepted JSON is valid for `serde_json` too, and an accepted order survives a round trip through
@@ -30,11 +38,19 @@ fn idempotency_key(sent: &[u8]) {
 fn order(sent: &[u8]) {
     let Ok(body) = json::parse(sent) else { return };
     assert!(serde_json::from_slice::<IgnoredAny>(sent).is_ok());
-    assert_eq!(json::parse(body.to_string().as_bytes()).as_ref().ok(), Some(&body));
-    let Ok(order) = Order::parse(&body) else { return };
+    assert_eq!(
+        json::parse(body.to_string().as_bytes()).as_ref().ok(),
+        Some(&body)
+    );
+    let Ok(order) = Order::parse(&body) else {
+        return;
+    };
     let stored = order.to_json();
     assert_eq!(Order::read(&stored).as_ref(), Some(&order));
-    assert_eq!(Order::SCHEMA.normal(&stored).canonical(), Order::SCHEMA.normal(&body).canonical());
+    assert_eq!(
+        Order::SCHEMA.normal(&stored).canonical(),
+        Order::SCHEMA.normal(&body).canonical()
+    );
 }
 
 /// The input is a whole webhook request, as in `tests/payloads/woocommerce`, or only its body.
@@ -44,13 +60,23 @@ fn delivery(sent: &[u8]) {
     let head = String::from_utf8_lossy(head);
     let header = |wanted: &str| {
         let mut headers = head.lines().filter_map(|line| line.split_once(": "));
-        headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.to_owned())
+        headers
+            .find(|(name, _)| name.eq_ignore_ascii_case(wanted))
+            .map(|(_, value)| value.to_owned())
     };
-    let (webhook, payload) = (Webhook { header: &header, body }, String::from_utf8_lossy(body));
+    let (webhook, payload) = (
+        Webhook {
+            header: &header,
+            body,
+        },
+        String::from_utf8_lossy(body),
+    );
     for connector in connectors::SHOPS {
         let _ = connector.authenticate(&webhook, Some("tajne & <heslo>"));
         let _ = connector.foreign_sender(&webhook, "https://shop.example");
-        let Ok(snapshot) = connector.snapshot(&payload, "shop", "{}") else { continue };
+        let Ok(snapshot) = connector.snapshot(&payload, "shop", "{}") else {
+            continue;
+        };
         assert!(connector.order_id(&payload).is_some());
         if let Ok(order) = snapshot.order {
             assert_eq!(Order::read(&order.to_json()), Some(order));
@@ -59,7 +85,9 @@ fn delivery(sent: &[u8]) {
 }
 
 fn retry_after(sent: &[u8]) {
-    let Ok(value) = HeaderValue::from_bytes(sent) else { return };
+    let Ok(value) = HeaderValue::from_bytes(sent) else {
+        return;
+    };
     let now = chrono::DateTime::UNIX_EPOCH.naive_utc();
     let _ = connectors::retry_after(&HeaderMap::from_iter([(RETRY_AFTER, value)]), now);
 }

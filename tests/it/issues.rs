@@ -19,7 +19,10 @@ pub async fn list(shop: &Caller) -> Vec<Value> {
     let entries = page["stuck"].as_array_mut().expect("a page has entries");
     for entry in &mut *entries {
         assert!(entry["since"].take().is_string());
-        entry.as_object_mut().expect("it is an object").retain(|name, _| name != "since" && name != "links");
+        entry
+            .as_object_mut()
+            .expect("it is an object")
+            .retain(|name, _| name != "since" && name != "links");
     }
     std::mem::take(entries)
 }

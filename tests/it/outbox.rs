@@ -16,8 +16,15 @@ const SOON: Duration = Duration::from_mins(3);
 
 async fn pay(shop: &Caller, order_id: &str, key: &str) -> String {
     let payment = json!({"orderId": order_id, "amount": 1, "currency": "EUR", "method": "card"});
-    let answer = shop.post("/v1/payments", key, &payment).await.expect(201).json();
-    answer["operationId"].as_str().expect("every answer has it").to_owned()
+    let answer = shop
+        .post("/v1/payments", key, &payment)
+        .await
+        .expect(201)
+        .json();
+    answer["operationId"]
+        .as_str()
+        .expect("every answer has it")
+        .to_owned()
 }
 
 on_both_databases! {

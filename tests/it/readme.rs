@@ -23,14 +23,18 @@ struct Example {
 
 fn examples(text: &str) -> Vec<Example> {
     let fences = Regex::new("(?s)```(sh|http)\n(.*?)```").expect("the pattern is valid");
-    let blocks: Vec<(&str, &str)> =
-        fences.captures_iter(text).map(|block| block.extract::<2>().1).map(|[kind, text]| (kind, text)).collect();
+    let blocks: Vec<(&str, &str)> = fences
+        .captures_iter(text)
+        .map(|block| block.extract::<2>().1)
+        .map(|[kind, text]| (kind, text))
+        .collect();
     blocks
         .chunks(2)
         .map(|pair| match pair {
-            [("sh", command), ("http", response)] => {
-                Example { command: (*command).to_owned(), response: (*response).to_owned() }
-            }
+            [("sh", command), ("http", response)] => Example {
+                command: (*command).to_owned(),
+                response: (*response).to_owned(),
+            },
             _ => panic!("every command in a block is followed by its response"),
         })
         .collect()
@@ -49,41 +53,60 @@ impl Normaliser {
             format!("{}#{number}", &found[1])
         });
         let volatile = "[A-Z][a-z]{2}, [0-9]{2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{8} GMT|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+Z|[0-9a-f]{32}|SANDBOX-[0-9A-F]{8}";
-        Regex::new(volatile).expect("the pattern is valid").replace_all(&text, "(volatile)").replace('\r', "")
+        Regex::new(volatile)
+            .expect("the pattern is valid")
+            .replace_all(&text, "(volatile)")
+            .replace('\r', "")
     }
 }
 
 fn run(command: &str, service: &Process, key: &str) -> String {
     let output = Command::new("sh")
         .args(["-c", command])
-        .envs([("KEY", key), ("URL", &format!("http://{}", service.address()))])
+        .envs([
+            ("KEY", key),
+            ("URL", &format!("http://{}", service.address())),
+        ])
         .output()
         .expect("every system has a shell");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "is curl installed? (apt-get install curl)\n{command}\n{stderr}");
+    assert!(
+        output.status.success(),
+        "is curl installed? (apt-get install curl)\n{command}\n{stderr}"
+    );
     String::from_utf8(output.stdout).expect("the response is text")
 }
 
 /// The indented commands, which are shown without a response. Continuation lines are indented more.
 fn short_commands(text: &str) -> Vec<&str> {
     let command = Regex::new(r"(?m)^    curl .*(\n     .*)*").expect("the pattern is valid");
-    command.find_iter(text).map(|found| found.as_str()).collect()
+    command
+        .find_iter(text)
+        .map(|found| found.as_str())
+        .collect()
 }
 
 /// The lines of a response's head, if it has one, and its body.
 fn split_response(response: &str) -> (Vec<&str>, Value) {
     let (head, body) = response.split_once("\n\n").unwrap_or(("", response));
-    (head.lines().collect(), serde_json::from_str(body).expect("the body is JSON"))
+    (
+        head.lines().collect(),
+        serde_json::from_str(body).expect("the body is JSON"),
+    )
 }
 
 /// Whether `shown` equals `real`, apart from omitted fields.
 fn is_excerpt(shown: &Value, real: &Value) -> bool {
     match (shown, real) {
-        (Value::Object(shown), Value::Object(real)) => {
-            shown.iter().all(|(name, shown)| real.get(name).is_some_and(|real| is_excerpt(shown, real)))
-        }
+        (Value::Object(shown), Value::Object(real)) => shown
+            .iter()
+            .all(|(name, shown)| real.get(name).is_some_and(|real| is_excerpt(shown, real))),
         (Value::Array(shown), Value::Array(real)) => {
-            shown.len() == real.len() && shown.iter().zip(real).all(|(shown, real)| is_excerpt(shown, real))
+            shown.len() == real.len()
+                && shown
+                    .iter()
+                    .zip(real)
+                    .all(|(shown, real)| is_excerpt(shown, real))
         }
         _ => shown == real,
     }
@@ -92,22 +115,40 @@ fn is_excerpt(shown: &Value, real: &Value) -> bool {
 #[test]
 fn readme_commands_return_the_documented_responses() {
     let database = Database::empty(Dialect::Sqlite);
-    let service = Process::serve(database.url(), &[("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")]);
+    let service = Process::serve(
+        database.url(),
+        &[("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")],
+    );
     let key = Regex::new("osk_[0-9a-f]{64}").expect("the pattern is valid");
     let log = service.log();
-    let key = key.find(&log).expect("the first start prints the key of the demo tenant").as_str();
+    let key = key
+        .find(&log)
+        .expect("the first start prints the key of the demo tenant")
+        .as_str();
     let (mut expected, mut actual) = (Normaliser::default(), Normaliser::default());
     let examples = examples(README);
-    assert_eq!(examples.len(), 4, "an order, its replay, a conflict and an operation");
+    assert_eq!(
+        examples.len(),
+        4,
+        "an order, its replay, a conflict and an operation"
+    );
     for example in examples {
         let response = actual.normalise(&run(&example.command, &service, key));
         let shown = expected.normalise(&example.response);
         let (shown_head, shown_body) = split_response(&shown);
         let (head, body) = split_response(&response);
-        let matches = shown_head.iter().all(|line| head.contains(line)) && is_excerpt(&shown_body, &body);
-        assert!(matches, "{}\nshows\n{shown}\nbut returns\n{response}", example.command);
+        let matches =
+            shown_head.iter().all(|line| head.contains(line)) && is_excerpt(&shown_body, &body);
+        assert!(
+            matches,
+            "{}\nshows\n{shown}\nbut returns\n{response}",
+            example.command
+        );
     }
-    let order_id = database.rows("SELECT order_id FROM orders")[0]["order_id"].as_str().expect("a text").to_owned();
+    let order_id = database.rows("SELECT order_id FROM orders")[0]["order_id"]
+        .as_str()
+        .expect("a text")
+        .to_owned();
     let prefixes = [
         r#"{"status":"accepted","orderId":"ord_"#.to_owned(),
         format!(r#"{{"orders":[{{"orderId":"{order_id}""#),
@@ -115,7 +156,11 @@ fn readme_commands_return_the_documented_responses() {
         r#"{"stuck":[]"#.to_owned(),
     ];
     let commands = short_commands(README);
-    assert_eq!(commands.len(), prefixes.len(), "an order whose response is lost, a search, a history and the issues");
+    assert_eq!(
+        commands.len(),
+        prefixes.len(),
+        "an order whose response is lost, a search, a history and the issues"
+    );
     for (command, prefix) in commands.into_iter().zip(prefixes) {
         let response = run(&command.replace("ord_…", &order_id), &service, key);
         assert!(response.starts_with(&prefix), "{command}\n{response}");
@@ -125,42 +170,84 @@ fn readme_commands_return_the_documented_responses() {
 #[test]
 fn normalisation_keeps_real_differences() {
     let mut normaliser = Normaliser::default();
-    let (one, two) = (format!("ord_{}", "0".repeat(32)), format!("ord_{}", "1".repeat(32)));
-    assert_eq!(normaliser.normalise(&format!("{one} {two} {one}")), "ord#0 ord#1 ord#0");
-    assert_ne!(normaliser.normalise("status 201"), normaliser.normalise("status 200"));
+    let (one, two) = (
+        format!("ord_{}", "0".repeat(32)),
+        format!("ord_{}", "1".repeat(32)),
+    );
+    assert_eq!(
+        normaliser.normalise(&format!("{one} {two} {one}")),
+        "ord#0 ord#1 ord#0"
+    );
+    assert_ne!(
+        normaliser.normalise("status 201"),
+        normaliser.normalise("status 200")
+    );
 }
 
 /// The text between the first `start` and the next `end`.
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
-    let (_, rest) = text.split_once(start).unwrap_or_else(|| panic!("{start:?} is missing"));
-    rest.split_once(end).unwrap_or_else(|| panic!("{end:?} is missing after {start:?}")).0
+    let (_, rest) = text
+        .split_once(start)
+        .unwrap_or_else(|| panic!("{start:?} is missing"));
+    rest.split_once(end)
+        .unwrap_or_else(|| panic!("{end:?} is missing after {start:?}"))
+        .0
 }
 
 #[test]
 fn readme_shows_the_real_transaction() {
-    let function = between(include_str!("../../src/idempotency/mod.rs"), "pub fn run", "\n}\n");
+    let function = between(
+        include_str!("../../src/idempotency/mod.rs"),
+        "pub fn run",
+        "\n}\n",
+    );
     let (_, body) = function.split_once("{\n").expect("the function has a body");
-    let source: Vec<&str> = body.lines().map(|line| line.strip_prefix("    ").unwrap_or(line)).collect();
+    let source: Vec<&str> = body
+        .lines()
+        .map(|line| line.strip_prefix("    ").unwrap_or(line))
+        .collect();
     let shown: Vec<&str> = between(README, "```rust\n", "```").lines().collect();
-    assert_eq!(shown, source, "copy the body of idempotency::run into README.md");
+    assert_eq!(
+        shown, source,
+        "copy the body of idempotency::run into README.md"
+    );
 }
 
 #[test]
 fn changelog_has_the_current_version() {
     let heading = concat!("\n## ", env!("CARGO_PKG_VERSION"), " (");
-    assert!(include_str!("../../CHANGELOG.md").contains(heading), "CHANGELOG.md lacks '{}'", heading.trim());
+    assert!(
+        include_str!("../../CHANGELOG.md").contains(heading),
+        "CHANGELOG.md lacks '{}'",
+        heading.trim()
+    );
 }
 
 /// The path and content of every text file in the repository's root and source directories.
 fn text_files() -> Vec<(PathBuf, String)> {
     let entries = |directory: &Path| -> Vec<PathBuf> {
         let entries = fs::read_dir(directory).expect("the directory is readable");
-        entries.map(|entry| entry.expect("the entry is readable").path()).collect()
+        entries
+            .map(|entry| entry.expect("the entry is readable").path())
+            .collect()
     };
     let root = Path::new(ROOT);
-    let mut pending: Vec<PathBuf> = entries(root).into_iter().filter(|path| path.is_file()).collect();
+    let mut pending: Vec<PathBuf> = entries(root)
+        .into_iter()
+        .filter(|path| path.is_file())
+        .collect();
     pending.extend(
-        ["crates", "deploy", "docs", "examples", "migrations", "openapi", "src", "tests"].map(|name| root.join(name)),
+        [
+            "crates",
+            "deploy",
+            "docs",
+            "examples",
+            "migrations",
+            "openapi",
+            "src",
+            "tests",
+        ]
+        .map(|name| root.join(name)),
     );
     let mut files = Vec::new();
     while let Some(path) = pending.pop() {
@@ -189,7 +276,10 @@ fn prose(page: &str) -> Vec<&str> {
 
 /// The anchor that GitHub gives a line, if it is a heading.
 fn anchor(line: &str) -> Option<String> {
-    let title = line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')?;
+    let title = line
+        .strip_prefix('#')?
+        .trim_start_matches('#')
+        .strip_prefix(' ')?;
     let kept = title.replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "");
     Some(kept.to_lowercase().replace(' ', "-"))
 }
@@ -197,30 +287,50 @@ fn anchor(line: &str) -> Option<String> {
 /// Whether `link`, written in the file `from`, leads to an existing file and heading.
 fn resolves(from: &Path, link: &str) -> bool {
     let (path, fragment) = link.split_once('#').unwrap_or((link, ""));
-    let target = if path.is_empty() { from.to_path_buf() } else { from.with_file_name(path) };
+    let target = if path.is_empty() {
+        from.to_path_buf()
+    } else {
+        from.with_file_name(path)
+    };
     if fragment.is_empty() {
         return target.exists();
     }
     let page = fs::read_to_string(target).unwrap_or_default();
-    prose(&page).into_iter().filter_map(anchor).any(|found| found == fragment)
+    prose(&page)
+        .into_iter()
+        .filter_map(anchor)
+        .any(|found| found == fragment)
 }
 
 #[test]
 fn relative_links_and_documentation_paths_resolve() {
     // Excluding ':' skips absolute URLs.
     let links = Regex::new(r"\]\(([^():\s]+)\)").expect("the pattern is valid");
-    let mentions = Regex::new(r"docs/[A-Za-z0-9_/-]+\.md(?:#[a-z0-9_-]+)?").expect("the pattern is valid");
+    let mentions =
+        Regex::new(r"docs/[A-Za-z0-9_/-]+\.md(?:#[a-z0-9_-]+)?").expect("the pattern is valid");
     let readme = Path::new(ROOT).join("README.md");
     let mut checked = 0_usize;
     let mut broken = Vec::new();
     for (path, text) in &text_files() {
-        let (from, targets): (&Path, Vec<&str>) = if path.extension().is_some_and(|extension| extension == "md") {
-            let found = prose(text).into_iter().flat_map(|line| links.captures_iter(line));
-            (path.as_path(), found.map(|link| link.extract::<1>().1[0]).collect())
-        } else {
-            // Source files name pages relative to the repository's root, as the README does.
-            (readme.as_path(), mentions.find_iter(text).map(|found| found.as_str()).collect())
-        };
+        let (from, targets): (&Path, Vec<&str>) =
+            if path.extension().is_some_and(|extension| extension == "md") {
+                let found = prose(text)
+                    .into_iter()
+                    .flat_map(|line| links.captures_iter(line));
+                (
+                    path.as_path(),
+                    found.map(|link| link.extract::<1>().1[0]).collect(),
+                )
+            } else {
+                // Source files name pages relative to the repository's root, as the README does.
+                (
+                    readme.as_path(),
+                    mentions
+                        .find_iter(text)
+                        .map(|found| found.as_str())
+                        .collect(),
+                )
+            };
         checked += targets.len();
         for target in targets.into_iter().filter(|target| !resolves(from, target)) {
             broken.push(format!("{}: {target}", path.display()));
@@ -245,9 +355,16 @@ fn broken_links_are_detected() {
 #[test]
 fn the_service_is_the_only_default_binary() {
     let arguments = ["metadata", "--no-deps", "--offline", "--format-version=1"];
-    let output = Command::new(env!("CARGO")).args(arguments).current_dir(ROOT).output().expect("Cargo runs");
+    let output = Command::new(env!("CARGO"))
+        .args(arguments)
+        .current_dir(ROOT)
+        .output()
+        .expect("Cargo runs");
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("Cargo prints JSON");
     let packages = metadata["packages"].as_array().expect("there are packages");
-    let defaults: Vec<&str> = packages.iter().filter_map(|package| package["default_run"].as_str()).collect();
+    let defaults: Vec<&str> = packages
+        .iter()
+        .filter_map(|package| package["default_run"].as_str())
+        .collect();
     assert_eq!(defaults, ["order-service"]);
 }

@@ -135,11 +135,18 @@ on_either_database! {
 fn two_services_share_a_postgres() {
     prove(Dialect::Postgres, |world| async move {
         let shop = world.shop();
-        let first = shop.post("/v1/orders", "key-1", &smallest_order()).await.expect(201);
+        let first = shop
+            .post("/v1/orders", "key-1", &smallest_order())
+            .await
+            .expect(201);
         let second = world.start_another(&[]).await;
         let third = world.process(&[]);
         for address in [second, third.address()] {
-            let again = shop.at(address).post("/v1/orders", "key-1", &smallest_order()).await.expect(201);
+            let again = shop
+                .at(address)
+                .post("/v1/orders", "key-1", &smallest_order())
+                .await
+                .expect(201);
             assert_eq!(again.body, first.body);
         }
         assert_eq!(world.count("orders"), 1);
@@ -156,23 +163,30 @@ fn a_test_that_fails_leaves_nothing_behind() {
                 async move {
                     let database = Database::migrated(dialect);
                     let process = process::Process::serve(database.url(), &[]);
-                    *left.lock().expect("one thread") = Some((process.id(), world.database().url().to_owned()));
+                    *left.lock().expect("one thread") =
+                        Some((process.id(), world.database().url().to_owned()));
                     panic!("this failure is part of a test that passes");
                 }
             });
         }));
         assert!(outcome.is_err());
-        let (id, url) = left.into_inner().expect("one thread").expect("the body got as far as its failure");
+        let (id, url) = left
+            .into_inner()
+            .expect("one thread")
+            .expect("the body got as far as its failure");
         assert!(!exists(id));
         match dialect {
             Dialect::Sqlite => {
-                let file = PathBuf::from(url.strip_prefix("sqlite://").expect("it is a SQLite URL"));
+                let file =
+                    PathBuf::from(url.strip_prefix("sqlite://").expect("it is a SQLite URL"));
                 assert!(!file.parent().expect("it is in a directory").exists());
             }
             Dialect::Postgres => {
                 let name = url.rsplit('/').next().expect("a URL has a path").to_owned();
                 let other = Database::empty(dialect);
-                let found = other.rows(&format!("SELECT datname FROM pg_database WHERE datname = '{name}'"));
+                let found = other.rows(&format!(
+                    "SELECT datname FROM pg_database WHERE datname = '{name}'"
+                ));
                 assert!(found.is_empty(), "{found:?}");
             }
         }
@@ -190,18 +204,24 @@ const VICTIM: &str = "ORDERS_TEST_VICTIM";
 
 /// The test runs this very test a second time, in a process of its own, and kills that.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the two processes of this test tell each other apart by a variable")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the two processes of this test tell each other apart by a variable"
+)]
 fn a_killed_test_run_takes_its_server_along() {
     if std::env::var_os(VICTIM).is_some() {
         println!("\n{}", Cluster::shared().home().display());
-        std::io::stdout().flush().expect("the other process listens");
+        std::io::stdout()
+            .flush()
+            .expect("the other process listens");
         // Nothing is ever sent: the process ends here by being killed, or with the one that started
         // it.
         let _ = std::io::stdin().lines().next();
         return;
     }
-    let (_, name) =
-        concat!(module_path!(), "::a_killed_test_run_takes_its_server_along").split_once("::").expect("a path");
+    let (_, name) = concat!(module_path!(), "::a_killed_test_run_takes_its_server_along")
+        .split_once("::")
+        .expect("a path");
     let mut victim = Command::new(std::env::current_exe().expect("the program has a path"))
         .args(["--exact", name, "--nocapture"])
         .env(VICTIM, "yes")
@@ -210,11 +230,19 @@ fn a_killed_test_run_takes_its_server_along() {
         .spawn()
         .expect("this program starts once more");
     let lines = BufReader::new(victim.stdout.take().expect("it is a pipe")).lines();
-    let home = lines.map_while(Result::ok).find(|line| line.starts_with('/')).map(PathBuf::from);
+    let home = lines
+        .map_while(Result::ok)
+        .find(|line| line.starts_with('/'))
+        .map(PathBuf::from);
     let home = home.expect("the other process says where its server is");
     let lines = std::fs::read_to_string(home.join("data/postmaster.pid")).expect("the server runs");
     // The format of the file: process id, data directory, start time, port.
-    let port: u16 = lines.lines().nth(3).expect("it has a fourth line").parse().expect("that is the port");
+    let port: u16 = lines
+        .lines()
+        .nth(3)
+        .expect("it has a fourth line")
+        .parse()
+        .expect("that is the port");
     let listens = || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok();
     assert!(listens());
 

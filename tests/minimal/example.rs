@@ -14,7 +14,10 @@ use support::ports::free_port;
 use support::transaction::OpenTransaction;
 use support::wait::until;
 
-const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/minimal/order.json");
+const BODY: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../examples/minimal/order.json"
+);
 const ORDER: &str = r#"{"sku": "ABC", "quantity": 2}"#;
 
 /// The example in its own process, which is killed when this is dropped.
@@ -35,11 +38,22 @@ impl Example {
             Dialect::Postgres => env!("CARGO_BIN_EXE_minimal-postgres-under-test"),
         });
         command.args([address, database.url().trim_start_matches("sqlite://")]);
-        let mut process = command.stdout(Stdio::piped()).spawn().expect("it was built");
+        let mut process = command
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("it was built");
         let mut line = String::new();
-        BufReader::new(process.stdout.take().expect("it is piped")).read_line(&mut line).expect("text");
-        let address = line.trim_end().strip_prefix("Listening on http://").expect("the example starts");
-        Self { process, address: address.to_owned() }
+        BufReader::new(process.stdout.take().expect("it is piped"))
+            .read_line(&mut line)
+            .expect("text");
+        let address = line
+            .trim_end()
+            .strip_prefix("Listening on http://")
+            .expect("the example starts");
+        Self {
+            process,
+            address: address.to_owned(),
+        }
     }
 
     fn send(&self, request: &str, client: &str, key: &str, body: &str) -> Response {
@@ -55,7 +69,9 @@ impl Example {
              Connection: close\r\n\r\n{body}",
             body.len()
         );
-        socket.write_all(request.as_bytes()).expect("the example reads");
+        socket
+            .write_all(request.as_bytes())
+            .expect("the example reads");
         socket
     }
 }
@@ -76,10 +92,16 @@ struct Response {
 impl Response {
     fn read(mut socket: TcpStream) -> Self {
         let mut response = String::new();
-        socket.read_to_string(&mut response).expect("the example responds");
+        socket
+            .read_to_string(&mut response)
+            .expect("the example responds");
         let (head, body) = response.split_once("\r\n\r\n").expect("an HTTP response");
         let status = head[9..12].parse().expect("a status code");
-        Self { status, head: head.to_owned(), body: serde_json::from_str(body).expect("JSON") }
+        Self {
+            status,
+            head: head.to_owned(),
+            body: serde_json::from_str(body).expect("JSON"),
+        }
     }
 }
 
@@ -130,8 +152,12 @@ fn two_instances_pass_every_safety_rule(database: &Database) {
             first.replace(Some(Example::start_at(&address, database)));
         })),
         // The stock is written after the order, so the failure must roll something back.
-        fail: Some(hook(|| database.execute("ALTER TABLE stock RENAME TO broken"))),
-        recover: Some(hook(|| database.execute("ALTER TABLE broken RENAME TO stock"))),
+        fail: Some(hook(|| {
+            database.execute("ALTER TABLE stock RENAME TO broken")
+        })),
+        recover: Some(hook(|| {
+            database.execute("ALTER TABLE broken RENAME TO stock")
+        })),
     };
     let options = Options::parse_from([
         "idempotency-check",
@@ -147,8 +173,14 @@ fn two_instances_pass_every_safety_rule(database: &Database) {
 
     // The example returns 409 for a different payload, and a burst may miss a request in progress.
     let exempt = ["mismatch-status", "in-progress-status"];
-    let mut findings = report.findings.iter().filter(|finding| !exempt.contains(&finding.id));
-    assert!(findings.all(|finding| finding.verdict == Verdict::Passed), "{report}");
+    let mut findings = report
+        .findings
+        .iter()
+        .filter(|finding| !exempt.contains(&finding.id));
+    assert!(
+        findings.all(|finding| finding.verdict == Verdict::Passed),
+        "{report}"
+    );
 }
 
 fn a_retry_during_a_slow_request_gets_409_with_retry_after(database: &Database) {
@@ -159,8 +191,13 @@ fn a_retry_during_a_slow_request_gets_409_with_retry_after(database: &Database) 
         Dialect::Postgres => {
             let blocker = OpenTransaction::begin(database, "LOCK TABLE stock");
             let request = example.begin("POST /v1/orders", "alice", "k", ORDER);
-            let waiting = "pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-            until(Duration::from_mins(1), "the first request is blocked", || database.count(waiting) == 1);
+            let waiting =
+                "pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
+            until(
+                Duration::from_mins(1),
+                "the first request is blocked",
+                || database.count(waiting) == 1,
+            );
             (blocker, Some(request))
         }
     };
@@ -170,21 +207,38 @@ fn a_retry_during_a_slow_request_gets_409_with_retry_after(database: &Database) 
     assert!(early.head.contains("retry-after: 1"), "{}", early.head);
 
     blocker.commit();
-    until(Duration::from_mins(1), "a retry succeeds", || retry().status == 201);
+    until(Duration::from_mins(1), "a retry succeeds", || {
+        retry().status == 201
+    });
     assert_eq!(database.count("orders"), 1);
 }
 
 fn a_rejection_undoes_earlier_writes_and_is_replayed(database: &Database) {
     let example = Example::start(database);
-    let order = |key| example.send("POST /v1/orders", "alice", key, r#"{"sku": "RARE", "quantity": 1}"#);
+    let order = |key| {
+        example.send(
+            "POST /v1/orders",
+            "alice",
+            key,
+            r#"{"sku": "RARE", "quantity": 1}"#,
+        )
+    };
     assert_eq!(order("first").status, 201);
     assert_eq!(order("second").status, 422);
     assert_eq!(database.count("orders"), 1);
 
     for key in ["cancel", "cancel-again"] {
-        assert_eq!(example.send("POST /v1/orders/1/cancel", "alice", key, "").status, 200);
+        assert_eq!(
+            example
+                .send("POST /v1/orders/1/cancel", "alice", key, "")
+                .status,
+            200
+        );
     }
-    assert_eq!(database.rows("SELECT available FROM stock"), [json!({"available": 1})]);
+    assert_eq!(
+        database.rows("SELECT available FROM stock"),
+        [json!({"available": 1})]
+    );
     assert_eq!(order("second").status, 422);
     assert_eq!(order("third").status, 201);
 }
@@ -204,8 +258,16 @@ fn every_error_is_a_problem_and_authentication_comes_first(database: &Database) 
     ];
     for (request, client, key, body, status) in cases {
         let response = example.send(request, client, key, body);
-        assert_eq!((response.status, &response.body["status"]), (status, &json!(status)), "{request}");
-        assert!(response.head.contains("application/problem+json"), "{request}: {}", response.head);
+        assert_eq!(
+            (response.status, &response.body["status"]),
+            (status, &json!(status)),
+            "{request}"
+        );
+        assert!(
+            response.head.contains("application/problem+json"),
+            "{request}: {}",
+            response.head
+        );
     }
 }
 
@@ -213,40 +275,116 @@ fn only_its_client_sees_an_operation_or_an_order(database: &Database) {
     let example = Example::start(database);
     let body = example.send("POST /v1/orders", "alice", "k", ORDER).body;
     let expected = json!({"operationId": 1, "status": 201, "body": body});
-    assert_eq!(example.send("GET /v1/operations/1", "alice", "", "").body, expected);
-    assert_eq!(example.send("GET /v1/operations/1", "bob", "", "").status, 404);
+    assert_eq!(
+        example.send("GET /v1/operations/1", "alice", "", "").body,
+        expected
+    );
+    assert_eq!(
+        example.send("GET /v1/operations/1", "bob", "", "").status,
+        404
+    );
     assert_eq!(example.send("GET /v1/orders/1", "bob", "", "").status, 404);
-    assert_eq!(example.send("GET /v1/operations/1", "eve", "", "").status, 401);
+    assert_eq!(
+        example.send("GET /v1/operations/1", "eve", "", "").status,
+        401
+    );
 }
 
 fn a_key_executes_again_after_its_ttl(database: &Database) {
     let example = Example::start(database);
-    assert_eq!(example.send("POST /v1/orders", "alice", "k", ORDER).body["orderId"], 1);
+    assert_eq!(
+        example.send("POST /v1/orders", "alice", "k", ORDER).body["orderId"],
+        1
+    );
     database.execute("UPDATE operations SET expires_at = expires_at - 6 * 86400");
-    assert_eq!(example.send("POST /v1/orders", "alice", "k", ORDER).body["orderId"], 1);
+    assert_eq!(
+        example.send("POST /v1/orders", "alice", "k", ORDER).body["orderId"],
+        1
+    );
     database.execute("UPDATE operations SET expires_at = expires_at - 86400");
-    assert_eq!(example.send("GET /v1/operations/1", "alice", "", "").status, 404);
-    assert_eq!(example.send("POST /v1/orders", "alice", "k", ORDER).body["orderId"], 2);
+    assert_eq!(
+        example.send("GET /v1/operations/1", "alice", "", "").status,
+        404
+    );
+    assert_eq!(
+        example.send("POST /v1/orders", "alice", "k", ORDER).body["orderId"],
+        2
+    );
 }
 
 fn a_rejection_by_the_command_is_replayed_and_an_invalid_request_is_not(database: &Database) {
     let example = Example::start(database);
-    assert_eq!(example.send("POST /v1/orders/1/cancel", "alice", "early", "").status, 404);
-    assert_eq!(example.send("POST /v1/orders", "alice", "k", r#"{"sku": "ABC", "quantity": 0}"#).status, 400);
-    assert_eq!(example.send("POST /v1/orders", "alice", "k", ORDER).status, 201);
-    assert_eq!(example.send("POST /v1/orders/1/cancel", "alice", "early", "").status, 404);
-    assert_eq!(example.send("POST /v1/orders/1/cancel", "bob", "late", "").status, 404);
-    assert_eq!(example.send("GET /v1/orders/1", "alice", "", "").body["status"], "accepted");
-    assert_eq!(example.send("POST /v1/orders/1/cancel", "alice", "late", "").status, 200);
-    assert_eq!(example.send("GET /v1/orders/1", "alice", "", "").body["status"], "cancelled");
+    assert_eq!(
+        example
+            .send("POST /v1/orders/1/cancel", "alice", "early", "")
+            .status,
+        404
+    );
+    assert_eq!(
+        example
+            .send(
+                "POST /v1/orders",
+                "alice",
+                "k",
+                r#"{"sku": "ABC", "quantity": 0}"#
+            )
+            .status,
+        400
+    );
+    assert_eq!(
+        example.send("POST /v1/orders", "alice", "k", ORDER).status,
+        201
+    );
+    assert_eq!(
+        example
+            .send("POST /v1/orders/1/cancel", "alice", "early", "")
+            .status,
+        404
+    );
+    assert_eq!(
+        example
+            .send("POST /v1/orders/1/cancel", "bob", "late", "")
+            .status,
+        404
+    );
+    assert_eq!(
+        example.send("GET /v1/orders/1", "alice", "", "").body["status"],
+        "accepted"
+    );
+    assert_eq!(
+        example
+            .send("POST /v1/orders/1/cancel", "alice", "late", "")
+            .status,
+        200
+    );
+    assert_eq!(
+        example.send("GET /v1/orders/1", "alice", "", "").body["status"],
+        "cancelled"
+    );
 }
 
 fn the_same_key_and_body_on_another_path_is_a_conflict(database: &Database) {
     let example = Example::start(database);
     for key in ["first", "second"] {
-        assert_eq!(example.send("POST /v1/orders", "alice", key, ORDER).status, 201);
+        assert_eq!(
+            example.send("POST /v1/orders", "alice", key, ORDER).status,
+            201
+        );
     }
-    assert_eq!(example.send("POST /v1/orders/1/cancel", "alice", "k", "").status, 200);
-    assert_eq!(example.send("POST /v1/orders/2/cancel", "alice", "k", "").status, 409);
-    assert_eq!(example.send("GET /v1/orders/2", "alice", "", "").body["status"], "accepted");
+    assert_eq!(
+        example
+            .send("POST /v1/orders/1/cancel", "alice", "k", "")
+            .status,
+        200
+    );
+    assert_eq!(
+        example
+            .send("POST /v1/orders/2/cancel", "alice", "k", "")
+            .status,
+        409
+    );
+    assert_eq!(
+        example.send("GET /v1/orders/2", "alice", "", "").body["status"],
+        "accepted"
+    );
 }

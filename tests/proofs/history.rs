@@ -21,12 +21,20 @@ mod history_is_linearizable {
 
     #[test]
     fn sqlite() {
-        explained(&Plan { dialect: Dialect::Sqlite, processes: 1, ..Plan::default() });
+        explained(&Plan {
+            dialect: Dialect::Sqlite,
+            processes: 1,
+            ..Plan::default()
+        });
     }
 
     #[test]
     fn postgres() {
-        explained(&Plan { dialect: Dialect::Postgres, processes: 2, ..Plan::default() });
+        explained(&Plan {
+            dialect: Dialect::Postgres,
+            processes: 2,
+            ..Plan::default()
+        });
     }
 }
 

@@ -16,9 +16,16 @@ pub fn follow_advice(world: &mut World, prefers_shop: bool) {
     for _ in 0..30 {
         // What is to be entered by hand comes first, because the other figures depend on it.
         let open = world.service.open_issues();
-        let Some(issue) = open.into_iter().min_by_key(|issue| !is_by_hand(issue.code)).cloned() else { return };
+        let Some(issue) = open
+            .into_iter()
+            .min_by_key(|issue| !is_by_hand(issue.code))
+            .cloned()
+        else {
+            return;
+        };
         match advised(world, issue.code) {
-            Some((advice, difference)) if prefers_shop && mend_shop(world, advice, &difference) => {}
+            Some((advice, difference)) if prefers_shop && mend_shop(world, advice, &difference) => {
+            }
             Some((advice, difference)) => mend_erp(world, advice, &difference),
             None => follow(world, &issue),
         }
@@ -29,17 +36,27 @@ pub fn follow_advice(world: &mut World, prefers_shop: bool) {
 
 fn is_by_hand(code: IssueCode) -> bool {
     use IssueCode as C;
-    matches!(code, C::ChangeRejected | C::RefundDeleted | C::RefundNotSent | C::PaymentMismatch)
+    matches!(
+        code,
+        C::ChangeRejected | C::RefundDeleted | C::RefundNotSent | C::PaymentMismatch
+    )
 }
 
 fn follow(world: &mut World, issue: &Issue) {
-    let amount = issue.params.amount.as_ref().map_or(0, |amount| whole(amount.parse().unwrap()));
+    let amount = issue
+        .params
+        .amount
+        .as_ref()
+        .map_or(0, |amount| whole(amount.parse().unwrap()));
     match issue.code {
         code if is_by_hand(code) => enter_by_hand(world, issue),
         IssueCode::PaidNotRefunded => refund(world, amount),
         IssueCode::PaymentDue => {
             world.shop.cash += amount;
-            world.service.apply(&Event::Paid(String::new(), read(&money(amount)))).unwrap();
+            world
+                .service
+                .apply(&Event::Paid(String::new(), read(&money(amount))))
+                .unwrap();
         }
         IssueCode::GoodsStopped if issue.subject == Stop::OnHold.as_str() => {
             world.in_shop(Webhook::Once, |shop, _| shop.reopen());
@@ -55,7 +72,9 @@ fn follow(world: &mut World, issue: &Issue) {
             let sale = world.sale.as_mut().unwrap();
             sale.ship(sale.missing());
         }
-        IssueCode::CancelRejected | IssueCode::RefundedButShipped | IssueCode::CancelledAfterShipping => {
+        IssueCode::CancelRejected
+        | IssueCode::RefundedButShipped
+        | IssueCode::CancelledAfterShipping => {
             let sale = world.sale.as_mut().unwrap();
             sale.returned = PRODUCTS.map(|product| sale.returned[product] + sale.kept(product));
             sale.reverse_postings();
@@ -75,14 +94,22 @@ fn advised(world: &World, code: IssueCode) -> Option<(Advice, Difference)> {
         _ => return None,
     };
     let comparison = world.service.comparison.as_ref()?;
-    let difference = comparison.differences.iter().find(|difference| kinds.contains(&difference.kind))?;
-    Some((differences::advice(difference, comparison, &world.service.ledger)?, difference.clone()))
+    let difference = comparison
+        .differences
+        .iter()
+        .find(|difference| kinds.contains(&difference.kind))?;
+    Some((
+        differences::advice(difference, comparison, &world.service.ledger)?,
+        difference.clone(),
+    ))
 }
 
 /// Returns whether the advice can be followed in the shop.
 fn mend_shop(world: &mut World, advice: Advice, difference: &Difference) -> bool {
     let gap = whole(difference.gap());
-    let product = NAMES.iter().position(|name| difference.name.as_deref() == Some(name));
+    let product = NAMES
+        .iter()
+        .position(|name| difference.name.as_deref() == Some(name));
     let before = world.shop.modified_at;
     world.in_shop(Webhook::Once, |shop, tick| match (advice, product) {
         (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
@@ -106,7 +133,10 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
             sale.restore_goods();
             sale.ship(sale.missing());
         }
-        Advice::TakeBackOrAdd => match NAMES.iter().position(|name| difference.name.as_deref() == Some(name)) {
+        Advice::TakeBackOrAdd => match NAMES
+            .iter()
+            .position(|name| difference.name.as_deref() == Some(name))
+        {
             Some(product) if sale.open[product] > 0 => sale.open[product] -= 1,
             Some(product) => sale.returned[product] += whole(difference.gap()),
             None => sale.edits.has_added_line = false,
@@ -118,10 +148,15 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
         }
         Advice::AddCredit => sale.edits.credit += whole(difference.gap()),
         Advice::UndoChange | Advice::CreditedTwice => {
-            sale.edits = Edits { dropped: sale.edits.dropped, ..Edits::default() };
+            sale.edits = Edits {
+                dropped: sale.edits.dropped,
+                ..Edits::default()
+            };
             sale.reverse_postings();
         }
-        Advice::InvoiceAgainOrRefund => unreachable!("its staff link no credit note to the sale's lines"),
+        Advice::InvoiceAgainOrRefund => {
+            unreachable!("its staff link no credit note to the sale's lines")
+        }
         Advice::RestorePayment | Advice::CancelOrMatchPayout | Advice::MovePayment => {
             unreachable!("this ERP books no payments")
         }
@@ -139,14 +174,22 @@ fn refund(world: &mut World, amount: i64) {
     } else {
         world.shop.cash -= amount;
         let id = format!("desk {}", world.service.version);
-        world.service.apply(&Event::Refunded(id, read(&money(amount)))).unwrap();
+        world
+            .service
+            .apply(&Event::Refunded(id, read(&money(amount))))
+            .unwrap();
     }
 }
 
 /// Closes the issue, and makes the sale match the order's page.
 fn enter_by_hand(world: &mut World, issue: &Issue) {
     let service = &mut world.service;
-    service.issues.0.iter_mut().filter(|(other, _)| other == issue).for_each(|(_, state)| *state = State::Closed);
+    service
+        .issues
+        .0
+        .iter_mut()
+        .filter(|(other, _)| other == issue)
+        .for_each(|(_, state)| *state = State::Closed);
     count_booked_by_hand(&mut service.ledger, std::slice::from_ref(issue));
     service.review();
     let Some(sale) = &mut world.sale else { return };
@@ -154,7 +197,8 @@ fn enter_by_hand(world: &mut World, issue: &Issue) {
         sale.returned[product] += (sale.kept(product) - world.shop.ordered[product]).max(0);
     }
     sale.reverse_postings();
-    sale.is_stopped &= service.ledger.awaits_payment || (service.erp.amends && service.ledger.stop().is_some());
+    sale.is_stopped &=
+        service.ledger.awaits_payment || (service.erp.amends && service.ledger.stop().is_some());
     sale.is_stopped |= service.ledger.balance().is_refunded_in_full();
     sale.follow(&service.ledger);
 }

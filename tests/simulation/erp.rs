@@ -67,7 +67,10 @@ pub fn whole(number: Decimal) -> i64 {
 
 impl Sale {
     pub fn new(order: &Order) -> Sale {
-        let mut sale = Sale { is_stopped: order.waits_for_payment(), ..Sale::default() };
+        let mut sale = Sale {
+            is_stopped: order.waits_for_payment(),
+            ..Sale::default()
+        };
         sale.edit(order);
         sale.plan_delivery();
         sale
@@ -83,7 +86,12 @@ impl Sale {
 
     /// What the sale would come to without the edits and postings of staff.
     pub fn net_as_sent(&self) -> i64 {
-        price(self.ordered) - self.credit_notes.values().map(|note| note.amount).sum::<i64>()
+        price(self.ordered)
+            - self
+                .credit_notes
+                .values()
+                .map(|note| note.amount)
+                .sum::<i64>()
     }
 
     /// The credit notes of a cancelled sale stand as far as its invoice does.
@@ -93,8 +101,12 @@ impl Sale {
     }
 
     fn total(&self) -> i64 {
-        let struck: i64 = PRODUCTS.iter().map(|&product| self.edits.struck[product] * PRICES[product]).sum();
-        price(self.ordered) - struck - self.edits.discount + i64::from(self.edits.has_added_line) * PRICE_OF_ADDED_LINE
+        let struck: i64 = PRODUCTS
+            .iter()
+            .map(|&product| self.edits.struck[product] * PRICES[product])
+            .sum();
+        price(self.ordered) - struck - self.edits.discount
+            + i64::from(self.edits.has_added_line) * PRICE_OF_ADDED_LINE
     }
 
     fn credited(&self) -> i64 {
@@ -102,11 +114,15 @@ impl Sale {
     }
 
     fn net_without_edits(&self) -> i64 {
-        self.net_of_drafts().min(self.invoiced.max(price(self.ordered)) - self.posted_credit)
+        self.net_of_drafts()
+            .min(self.invoiced.max(price(self.ordered)) - self.posted_credit)
     }
 
     fn net_of_drafts(&self) -> i64 {
-        let notes = self.credit_notes.iter().filter(|(id, _)| !self.edits.deleted_notes.contains(*id));
+        let notes = self
+            .credit_notes
+            .iter()
+            .filter(|(id, _)| !self.edits.deleted_notes.contains(*id));
         price(self.ordered) - notes.map(|(_, note)| note.amount).sum::<i64>()
     }
 
@@ -120,13 +136,23 @@ impl Sale {
 
     /// What the customer lacks of the pieces that are sold and not credited.
     pub fn missing(&self) -> Pieces {
-        let credited = |product: Product| self.credit_notes.values().map(|note| note.goods[product]).sum::<i64>();
-        PRODUCTS.map(|product| (self.ordered[product] - credited(product) - self.kept(product)).max(0))
+        let credited = |product: Product| {
+            self.credit_notes
+                .values()
+                .map(|note| note.goods[product])
+                .sum::<i64>()
+        };
+        PRODUCTS
+            .map(|product| (self.ordered[product] - credited(product) - self.kept(product)).max(0))
     }
 
     /// What the warehouse would ship now.
     pub fn ready(&self) -> Pieces {
-        if self.is_cancelled || self.is_stopped { [0, 0] } else { self.open }
+        if self.is_cancelled || self.is_stopped {
+            [0, 0]
+        } else {
+            self.open
+        }
     }
 
     pub fn ship(&mut self, parcel: Pieces) {
@@ -167,7 +193,8 @@ impl Sale {
                 self.edits.struck[product] += 1;
             }
             ErpEdit::DropDelivery if ready != [0, 0] => {
-                self.edits.dropped = PRODUCTS.map(|product| self.edits.dropped[product] + ready[product]);
+                self.edits.dropped =
+                    PRODUCTS.map(|product| self.edits.dropped[product] + ready[product]);
                 self.open = [0, 0];
             }
             ErpEdit::ShipExtra(product) if ready[product] > 0 => {
@@ -176,7 +203,9 @@ impl Sale {
             }
             ErpEdit::Credit(amount) if self.invoiced > 0 => self.edits.credit += amount,
             ErpEdit::DeleteCreditNote if self.posted_credit == 0 => {
-                self.edits.deleted_notes.extend(self.credit_notes.keys().next_back().cloned());
+                self.edits
+                    .deleted_notes
+                    .extend(self.credit_notes.keys().next_back().cloned());
             }
             _ => {}
         }
@@ -196,12 +225,24 @@ impl Sale {
 
     pub fn cancel(&mut self, despite_invoice: bool) -> Result<(), Rejected> {
         self.is_cancelled |= self.parcels.is_empty() && (self.invoiced == 0 || despite_invoice);
-        if self.is_cancelled { Ok(()) } else { Err(Rejected) }
+        if self.is_cancelled {
+            Ok(())
+        } else {
+            Err(Rejected)
+        }
     }
 
     fn edit(&mut self, order: &Order) {
         self.ordered = NAMES.map(|name| order.line(name).map_or(0, |line| whole(line.qty)));
-        self.address = order.shipping_address.as_ref().unwrap().city.as_ref().unwrap().parse().unwrap();
+        self.address = order
+            .shipping_address
+            .as_ref()
+            .unwrap()
+            .city
+            .as_ref()
+            .unwrap()
+            .parse()
+            .unwrap();
     }
 
     /// Books a refund. A credit note of staff counts towards it.
@@ -213,12 +254,35 @@ impl Sale {
 
     fn credit(&mut self, entry: &RefundEntry) {
         let Some(credit) = entry.credit() else { return };
-        let qty = |name| credit.items.iter().filter(|item| item.line_id == name).map(|item| whole(item.qty)).sum();
-        let name = entry.id.clone().unwrap_or_else(|| format!("by hand {}", self.credit_notes.len()));
-        let back =
-            |name| entry.split.returns.iter().filter(|item| item.line_id == name).map(|item| whole(item.qty)).sum();
-        self.credit_notes
-            .insert(name, CreditNote { amount: whole(credit.amount), goods: NAMES.map(qty), returns: NAMES.map(back) });
+        let qty = |name| {
+            credit
+                .items
+                .iter()
+                .filter(|item| item.line_id == name)
+                .map(|item| whole(item.qty))
+                .sum()
+        };
+        let name = entry
+            .id
+            .clone()
+            .unwrap_or_else(|| format!("by hand {}", self.credit_notes.len()));
+        let back = |name| {
+            entry
+                .split
+                .returns
+                .iter()
+                .filter(|item| item.line_id == name)
+                .map(|item| whole(item.qty))
+                .sum()
+        };
+        self.credit_notes.insert(
+            name,
+            CreditNote {
+                amount: whole(credit.amount),
+                goods: NAMES.map(qty),
+                returns: NAMES.map(back),
+            },
+        );
     }
 
     /// Gives the sale the order's lines, address and credits.
@@ -235,7 +299,8 @@ impl Sale {
     fn plan_delivery(&mut self) {
         let to_ship = self.to_ship();
         for product in PRODUCTS {
-            let dropped = self.edits.dropped[product].min((to_ship[product] - self.open[product]).max(0));
+            let dropped =
+                self.edits.dropped[product].min((to_ship[product] - self.open[product]).max(0));
             self.edits.dropped[product] = dropped;
             self.edits.struck[product] = self.edits.struck[product].min(dropped);
             self.open[product] = to_ship[product] - dropped;
@@ -246,21 +311,47 @@ impl Sale {
     fn to_ship(&self) -> Pieces {
         let missing = self.missing();
         PRODUCTS.map(|product| {
-            let taken_off: i64 =
-                self.credit_notes.values().map(|note| note.goods[product] - note.returns[product]).sum();
-            missing[product].min(self.ordered[product] - self.shipped(product) - taken_off.max(0)).max(0)
+            let taken_off: i64 = self
+                .credit_notes
+                .values()
+                .map(|note| note.goods[product] - note.returns[product])
+                .sum();
+            missing[product]
+                .min(self.ordered[product] - self.shipped(product) - taken_off.max(0))
+                .max(0)
         })
     }
 
     fn books(&self) -> Books {
-        let credited = if self.is_cancelled { self.credited_of_invoice() } else { self.credited() };
-        let sums = [(DocumentKind::Invoice, self.invoiced), (DocumentKind::CreditNote, credited)];
-        let document = |(kind, total): (_, i64)| Document { kind, number: None, posted: true, total: total.into() };
+        let credited = if self.is_cancelled {
+            self.credited_of_invoice()
+        } else {
+            self.credited()
+        };
+        let sums = [
+            (DocumentKind::Invoice, self.invoiced),
+            (DocumentKind::CreditNote, credited),
+        ];
+        let document = |(kind, total): (_, i64)| Document {
+            kind,
+            number: None,
+            posted: true,
+            total: total.into(),
+        };
         Books {
             total: self.total().into(),
-            to_invoice: if self.is_cancelled { 0 } else { self.total() - self.invoiced }.into(),
+            to_invoice: if self.is_cancelled {
+                0
+            } else {
+                self.total() - self.invoiced
+            }
+            .into(),
             reversed: Decimal::ZERO,
-            documents: sums.into_iter().filter(|(_, total)| *total != 0).map(document).collect(),
+            documents: sums
+                .into_iter()
+                .filter(|(_, total)| *total != 0)
+                .map(document)
+                .collect(),
         }
     }
 
@@ -290,21 +381,38 @@ impl Sale {
             line_id: Some(NAMES[product].to_owned()),
             name: Some(NAMES[product].to_owned()),
             qty: self.ordered[product].into(),
-            moves: (1..).zip(&self.parcels).map(|(id, parcel)| (id, parcel[product].into())).collect(),
+            moves: (1..)
+                .zip(&self.parcels)
+                .map(|(id, parcel)| (id, parcel[product].into()))
+                .collect(),
             returned: self.returned[product].into(),
             ..SoldLine::default()
         };
-        let added = SoldLine { id: -1, open: Some(Decimal::ONE), ..SoldLine::default() };
+        let added = SoldLine {
+            id: -1,
+            open: Some(Decimal::ONE),
+            ..SoldLine::default()
+        };
         let is_quotation = self.is_stopped && self.parcels.is_empty();
         ChangedSale {
             reference: String::new(),
             cancelled: self.is_cancelled,
             is_finished: self.open == [0, 0] && !is_quotation,
-            lines: PRODUCTS.map(line).into_iter().chain(self.edits.has_added_line.then_some(added)).collect(),
+            lines: PRODUCTS
+                .map(line)
+                .into_iter()
+                .chain(self.edits.has_added_line.then_some(added))
+                .collect(),
             books: has_books.then(|| self.books()),
-            dispatch: if has_books { self.dispatch() } else { Dispatch::Idle },
+            dispatch: if has_books {
+                self.dispatch()
+            } else {
+                Dispatch::Idle
+            },
             parcels: (1..).zip(&self.parcels).map(parcel).collect(),
-            returns: (0..self.returned.iter().sum::<i64>()).map(|number| number.to_string()).collect(),
+            returns: (0..self.returned.iter().sum::<i64>())
+                .map(|number| number.to_string())
+                .collect(),
             ..ChangedSale::default()
         }
     }

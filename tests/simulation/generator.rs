@@ -113,14 +113,30 @@ impl Sequence {
     pub fn generate(seed: u64) -> Sequence {
         let rng = &mut Rng::with_seed(seed);
         let setup = Setup {
-            method: pick(rng, &[Method::Card, Method::Card, Method::Transfer, Method::CashOnDelivery]),
+            method: pick(
+                rng,
+                &[
+                    Method::Card,
+                    Method::Card,
+                    Method::Transfer,
+                    Method::CashOnDelivery,
+                ],
+            ),
             ordered: [rng.i64(1..=3), rng.i64(0..=2)],
             erp_amends: rng.u8(..4) > 0,
             has_clerk: rng.bool(),
             prefers_shop: rng.bool(),
-            invoice: [None, None, Some(InvoiceWhen::Shipped), Some(InvoiceWhen::Paid)][(seed % 4) as usize],
+            invoice: [
+                None,
+                None,
+                Some(InvoiceWhen::Shipped),
+                Some(InvoiceWhen::Paid),
+            ][(seed % 4) as usize],
         };
-        Sequence { setup, steps: (0..rng.usize(1..=MAX_EVENTS)).map(|_| step(rng)).collect() }
+        Sequence {
+            setup,
+            steps: (0..rng.usize(1..=MAX_EVENTS)).map(|_| step(rng)).collect(),
+        }
     }
 
     /// The sequences with one step, or one disturbance, less.
@@ -132,8 +148,18 @@ impl Sequence {
                 steps: [&self.steps[..index], other, &self.steps[index + 1..]].concat(),
             };
             simpler.push(with(&[]));
-            simpler.extend((step.webhook != Webhook::Once).then(|| with(&[Step { webhook: Webhook::Once, ..*step }])));
-            simpler.extend(step.erp_lags.then(|| with(&[Step { erp_lags: false, ..*step }])));
+            simpler.extend((step.webhook != Webhook::Once).then(|| {
+                with(&[Step {
+                    webhook: Webhook::Once,
+                    ..*step
+                }])
+            }));
+            simpler.extend(step.erp_lags.then(|| {
+                with(&[Step {
+                    erp_lags: false,
+                    ..*step
+                }])
+            }));
         }
         simpler
     }
@@ -155,7 +181,10 @@ fn step(rng: &mut Rng) -> Step {
         13 => Event::DeleteRefund,
         14 => Event::Hold,
         15 => Event::Complete,
-        16..=17 => pick(rng, &[Event::CancelInShop, Event::CancelAtDesk, Event::CancelInErp]),
+        16..=17 => pick(
+            rng,
+            &[Event::CancelInShop, Event::CancelAtDesk, Event::CancelInErp],
+        ),
         18..=20 => Event::Reopen,
         21..=22 => Event::ShipPiece(product),
         23..=24 => Event::ShipAll,
@@ -163,8 +192,16 @@ fn step(rng: &mut Rng) -> Step {
         27..=28 => Event::Invoice,
         _ => Event::EditInErp(erp_edit(rng, product)),
     };
-    let webhook = if rng.bool() { Webhook::Once } else { pick(rng, &[Webhook::Twice, Webhook::Late, Webhook::Lost]) };
-    Step { event, webhook, erp_lags: rng.u8(..4) == 0 }
+    let webhook = if rng.bool() {
+        Webhook::Once
+    } else {
+        pick(rng, &[Webhook::Twice, Webhook::Late, Webhook::Lost])
+    };
+    Step {
+        event,
+        webhook,
+        erp_lags: rng.u8(..4) == 0,
+    }
 }
 
 fn erp_edit(rng: &mut Rng, product: Product) -> ErpEdit {
@@ -183,8 +220,21 @@ fn erp_edit(rng: &mut Rng, product: Product) -> ErpEdit {
 impl fmt::Display for Sequence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "  {:?}", self.setup)?;
-        for Step { event, webhook, erp_lags } in &self.steps {
-            writeln!(f, "  {event:?}, webhook {webhook:?}{}", if *erp_lags { ", while the ERP lags" } else { "" })?;
+        for Step {
+            event,
+            webhook,
+            erp_lags,
+        } in &self.steps
+        {
+            writeln!(
+                f,
+                "  {event:?}, webhook {webhook:?}{}",
+                if *erp_lags {
+                    ", while the ERP lags"
+                } else {
+                    ""
+                }
+            )?;
         }
         Ok(())
     }

@@ -17,7 +17,9 @@ use order_service::order::differences;
 use order_service::order::settlement::{self, History};
 use order_service::problem::Code;
 use order_service::workers::erp_sync::plan as erp_plan;
-use order_service::workers::inbox::plan::{self, Action, EventFacts, EventKind, Facts, OurOrder, ShopFacts, Step};
+use order_service::workers::inbox::plan::{
+    self, Action, EventFacts, EventKind, Facts, OurOrder, ShopFacts, Step,
+};
 use rust_decimal::Decimal;
 
 use crate::erp::Sale;
@@ -63,7 +65,12 @@ pub struct Service {
 }
 
 impl Service {
-    pub fn new(shop: &Shop, erp: Capabilities, invoice: Option<InvoiceWhen>, bug: Option<Bug>) -> Service {
+    pub fn new(
+        shop: &Shop,
+        erp: Capabilities,
+        invoice: Option<InvoiceWhen>,
+        bug: Option<Bug>,
+    ) -> Service {
         let snapshot = shop.snapshot();
         let mut service = Service {
             ledger: Ledger::new(snapshot.order.clone().unwrap()),
@@ -76,7 +83,10 @@ impl Service {
             checked_version: 0,
             now: Timestamp::default(),
             erp,
-            bookkeeping: Bookkeeping { invoice, ..Bookkeeping::default() },
+            bookkeeping: Bookkeeping {
+                invoice,
+                ..Bookkeeping::default()
+            },
             last_settlement: None,
             is_exported: false,
             reopened_version: None,
@@ -90,7 +100,12 @@ impl Service {
     }
 
     fn enqueue(&mut self, message: MessageType, ledger: Ledger) {
-        self.outbox.push(Decision { ledger, message: Some(message), releases_hold: false, by_hand: None });
+        self.outbox.push(Decision {
+            ledger,
+            message: Some(message),
+            releases_hold: false,
+            by_hand: None,
+        });
     }
 
     /// Executes a command.
@@ -98,8 +113,11 @@ impl Service {
         let mut decision = decision::decide(&self.ledger, event, self.erp)?;
         self.version += 1;
         if decision.ledger.state.is_cancelled() != self.ledger.state.is_cancelled() {
-            self.announces_cancellation =
-                decision.ledger.state.cancelled_by().is_some_and(|by| by != CancelledBy::Shop);
+            self.announces_cancellation = decision
+                .ledger
+                .state
+                .cancelled_by()
+                .is_some_and(|by| by != CancelledBy::Shop);
         }
         self.ledger = decision.ledger.clone();
         if let Some(issue) = decision.by_hand.take() {
@@ -120,7 +138,13 @@ impl Service {
         self.outbox.clear();
         self.enqueue(MessageType::OrderCreated, self.ledger.clone());
         for entry in self.ledger.refunds.clone() {
-            self.enqueue(MessageType::RefundCreated, Ledger { refunds: vec![entry], ..self.ledger.clone() });
+            self.enqueue(
+                MessageType::RefundCreated,
+                Ledger {
+                    refunds: vec![entry],
+                    ..self.ledger.clone()
+                },
+            );
         }
     }
 
@@ -137,14 +161,22 @@ impl Service {
     }
 
     pub fn cancel(&mut self, by: CancelledBy) -> Result<(), Rejection> {
-        let event = if self.is_exported { StateEvent::CancelRequested(by) } else { StateEvent::Withdrawn(by) };
+        let event = if self.is_exported {
+            StateEvent::CancelRequested(by)
+        } else {
+            StateEvent::Withdrawn(by)
+        };
         self.apply(&Event::State(event))
     }
 
     /// Processes a webhook. After one that is out of date, the order is fetched.
     pub fn receive(&mut self, snapshot: Snapshot, shop: &Shop) {
         if snapshot.modified_at < self.snapshot.modified_at {
-            self.process(self.snapshot.clone(), EventKind::Stale(Box::new(snapshot)), shop);
+            self.process(
+                self.snapshot.clone(),
+                EventKind::Stale(Box::new(snapshot)),
+                shop,
+            );
         } else {
             self.process(snapshot, EventKind::Updated, shop);
         }
@@ -157,9 +189,17 @@ impl Service {
     fn process(&mut self, current: Snapshot, kind: EventKind, shop: &Shop) {
         let key_retention = Duration::from_hours(1_000);
         let mut facts = Facts {
-            shop: ShopFacts { has_api: true, key_retention, ..ShopFacts::default() },
+            shop: ShopFacts {
+                has_api: true,
+                key_retention,
+                ..ShopFacts::default()
+            },
             erp: self.erp,
-            event: EventFacts { id: self.version.to_string(), external_order_id: "1".to_owned(), kind },
+            event: EventFacts {
+                id: self.version.to_string(),
+                external_order_id: "1".to_owned(),
+                kind,
+            },
             previous: Some(std::mem::replace(&mut self.snapshot, current.clone())),
             current,
             received_at: self.now,
@@ -167,12 +207,19 @@ impl Service {
             ..Facts::default()
         };
         let raised = loop {
-            if facts.ours.as_ref().is_none_or(|ours| ours.version != self.version) {
+            if facts
+                .ours
+                .as_ref()
+                .is_none_or(|ours| ours.version != self.version)
+            {
                 facts.ours = Some(self.our_order());
             }
             facts.issues.clone_from(&self.issues.0);
             let actions = plan::plan(&facts);
-            match actions.iter().find(|action| !matches!(action, Action::Raise(_))) {
+            match actions
+                .iter()
+                .find(|action| !matches!(action, Action::Raise(_)))
+            {
                 Some(Action::Submit(step, body)) => {
                     let rejection = self.submit(step, body).err();
                     let rejection = rejection.map(|why| plan::Rejection {
@@ -182,7 +229,9 @@ impl Service {
                     facts.results.commands.push((step.clone(), rejection));
                     assert!(facts.results.commands.len() < 100, "the plan does not end");
                 }
-                Some(Action::FetchRefunds) => facts.results.refunds = Some(Ok(shop.fetch_refunds())),
+                Some(Action::FetchRefunds) => {
+                    facts.results.refunds = Some(Ok(shop.fetch_refunds()))
+                }
                 Some(Action::Refetch) => facts.results.refetch = Some(Ok(())),
                 Some(other) => panic!("an imported order needs no {other:?}"),
                 None => break actions,
@@ -190,7 +239,9 @@ impl Service {
         };
         self.store_issues(raised);
         self.checked_version = self.version;
-        if self.bug == Some(Bug::CancelsWhenMarkedRefunded) && self.snapshot.stage == Stage::Refunded {
+        if self.bug == Some(Bug::CancelsWhenMarkedRefunded)
+            && self.snapshot.stage == Stage::Refunded
+        {
             let _ = self.submit(&Step::Cancel(self.reopened_version), "");
         }
         if facts.results.refetch.is_some() {
@@ -199,10 +250,15 @@ impl Service {
     }
 
     fn store_issues(&mut self, raised: Vec<Action>) {
-        let is_raised =
-            |issue: &Issue| raised.iter().any(|action| matches!(action, Action::Raise(other) if other.is(issue)));
+        let is_raised = |issue: &Issue| {
+            raised
+                .iter()
+                .any(|action| matches!(action, Action::Raise(other) if other.is(issue)))
+        };
         self.issues.0.retain(|(issue, state)| {
-            !issue.code.is_of_inbox() || is_raised(issue) || (*state == State::Closed && issue.code.is_permanent())
+            !issue.code.is_of_inbox()
+                || is_raised(issue)
+                || (*state == State::Closed && issue.code.is_permanent())
         });
         for action in raised {
             if let Action::Raise(issue) = action {
@@ -213,7 +269,11 @@ impl Service {
     }
 
     fn our_order(&self) -> OurOrder {
-        let of_shop = self.ledger.refunds.iter().filter_map(|entry| entry.refund.external_refund_id.clone());
+        let of_shop = self
+            .ledger
+            .refunds
+            .iter()
+            .filter_map(|entry| entry.refund.external_refund_id.clone());
         OurOrder {
             order_id: OrderId::from("1"),
             identity: None,
@@ -252,7 +312,9 @@ impl Service {
             Step::Fulfil(_) => self.apply(&Event::Fulfilled)?,
             Step::Cancel(_) => self.cancel(CancelledBy::Shop)?,
             Step::Reopen(_) => {
-                self.apply(&Event::State(StateEvent::Reopened { is_exported: self.is_exported }))?;
+                self.apply(&Event::State(StateEvent::Reopened {
+                    is_exported: self.is_exported,
+                }))?;
                 self.reopened_version = Some(self.version);
             }
         }
@@ -276,7 +338,8 @@ impl Service {
             MessageType::OrderCreated => {
                 self.is_exported = true;
                 self.apply(&Event::State(StateEvent::Exported)).unwrap();
-                sale.is_stopped = queued.ledger.awaits_payment || (self.erp.amends && self.ledger.stop().is_some());
+                sale.is_stopped = queued.ledger.awaits_payment
+                    || (self.erp.amends && self.ledger.stop().is_some());
                 return;
             }
             MessageType::OrderCancelled => {
@@ -292,7 +355,9 @@ impl Service {
             }
             MessageType::PaymentReceived if !queued.releases_hold => return,
             MessageType::PaymentReceived => sale.is_stopped = false,
-            MessageType::RefundCreated => sale.refund(self.as_sent(&queued.ledger).refunds.last().unwrap()),
+            MessageType::RefundCreated => {
+                sale.refund(self.as_sent(&queued.ledger).refunds.last().unwrap())
+            }
             _ => {}
         }
         if self.erp.amends {
@@ -304,7 +369,10 @@ impl Service {
     fn as_sent(&self, ledger: &Ledger) -> Ledger {
         let mut ledger = ledger.clone();
         if self.bug == Some(Bug::CreditsRepayments) {
-            ledger.refunds.iter_mut().for_each(|entry| entry.split.repaid = Decimal::ZERO);
+            ledger
+                .refunds
+                .iter_mut()
+                .for_each(|entry| entry.split.repaid = Decimal::ZERO);
         }
         ledger
     }
@@ -330,7 +398,13 @@ impl Service {
                 erp_plan::Action::Track(..) => unreachable!("parcels have no tracking numbers"),
                 erp_plan::Action::Raise(_) => unreachable!("every parcel is recorded"),
                 erp_plan::Action::Compare(comparison) => {
-                    differences::review(&mut self.issues, &comparison, &self.ledger, self.erp, false);
+                    differences::review(
+                        &mut self.issues,
+                        &comparison,
+                        &self.ledger,
+                        self.erp,
+                        false,
+                    );
                     self.comparison = Some(*comparison);
                     continue;
                 }
@@ -342,14 +416,20 @@ impl Service {
 
     /// Sends the settlement that the last comparison calls for, and compares again.
     pub fn settle_books(&mut self, sale: &mut Sale) {
-        let history = History { began_at: self.now, refunds: Vec::new() };
-        let Some(comparison) = self.comparison.as_ref().filter(|_| self.outbox.is_empty()) else { return };
+        let history = History {
+            began_at: self.now,
+            refunds: Vec::new(),
+        };
+        let Some(comparison) = self.comparison.as_ref().filter(|_| self.outbox.is_empty()) else {
+            return;
+        };
         let planned = settlement::plan(self.bookkeeping, &history, &self.ledger, comparison);
         if planned.is_none() || planned == self.last_settlement {
             return;
         }
         self.last_settlement = planned;
-        if self.bookkeeping.is_invoice_due(&self.ledger) && Some(sale.net().into()) == self.ledger.balance().net_sale()
+        if self.bookkeeping.is_invoice_due(&self.ledger)
+            && Some(sale.net().into()) == self.ledger.balance().net_sale()
         {
             sale.post();
             self.poll(sale);
@@ -357,11 +437,18 @@ impl Service {
     }
 
     pub fn differs(&self) -> bool {
-        self.comparison.as_ref().is_some_and(|comparison| !comparison.differences.is_empty())
+        self.comparison
+            .as_ref()
+            .is_some_and(|comparison| !comparison.differences.is_empty())
     }
 
     pub fn open_issues(&self) -> Vec<&Issue> {
-        self.issues.0.iter().filter(|(_, state)| *state == State::Open).map(|(issue, _)| issue).collect()
+        self.issues
+            .0
+            .iter()
+            .filter(|(_, state)| *state == State::Open)
+            .map(|(issue, _)| issue)
+            .collect()
     }
 
     /// Whether the service would evaluate the order again after a change on our side.

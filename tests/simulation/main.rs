@@ -35,7 +35,11 @@ fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>)
     if !sequence.setup.erp_amends
         && let Err(Violation::Silence(TooFewGoods) | Violation::AdviceFails(TooFewGoods)) = verdict
     {
-        world.play(Step { event: Event::ShipAll, webhook: Webhook::Once, erp_lags: false });
+        world.play(Step {
+            event: Event::ShipAll,
+            webhook: Webhook::Once,
+            erp_lags: false,
+        });
         verdict = judge(&mut world, sequence.setup);
     }
     (world, verdict)
@@ -53,7 +57,11 @@ fn judge(world: &mut World, setup: Setup) -> Result<(), Violation> {
 
 /// Simplifies a failing sequence for as long as it keeps failing.
 fn shrink(mut sequence: Sequence, bug: Option<Bug>) -> Sequence {
-    while let Some(simpler) = sequence.simplifications().into_iter().find(|other| play(other, bug).1.is_err()) {
+    while let Some(simpler) = sequence
+        .simplifications()
+        .into_iter()
+        .find(|other| play(other, bug).1.is_err())
+    {
         sequence = simpler;
     }
     sequence
@@ -63,7 +71,10 @@ fn shrink(mut sequence: Sequence, bug: Option<Bug>) -> Sequence {
 fn failures(seeds: Range<u64>, bug: Option<Bug>) -> Vec<(u64, Sequence)> {
     let sequences = seeds.map(|seed| (seed, Sequence::generate(seed)));
     let failing = sequences.filter(|(_, sequence)| play(sequence, bug).1.is_err());
-    failing.take(5).map(|(seed, sequence)| (seed, shrink(sequence, bug))).collect()
+    failing
+        .take(5)
+        .map(|(seed, sequence)| (seed, shrink(sequence, bug)))
+        .collect()
 }
 
 #[expect(clippy::disallowed_methods, reason = "the options of `make simulate`")]
@@ -79,33 +90,69 @@ fn shop_and_erp_agree_or_an_issue_says_what_to_do() {
     let share = (end - first).div_ceil(threads);
     let found: Vec<_> = thread::scope(|scope| {
         let starts = (0..threads).map(|number| first + number * share);
-        let running: Vec<_> =
-            starts.map(|start| scope.spawn(move || failures(start..end.min(start + share), None))).collect();
-        running.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+        let running: Vec<_> = starts
+            .map(|start| scope.spawn(move || failures(start..end.min(start + share), None)))
+            .collect();
+        running
+            .into_iter()
+            .flat_map(|thread| thread.join().unwrap())
+            .collect()
     });
     for (seed, sequence) in &found {
         let (world, verdict) = play(sequence, None);
-        println!("SEED={seed} SEQUENCES=1: {:?}\n{sequence}{world}", verdict.unwrap_err());
+        println!(
+            "SEED={seed} SEQUENCES=1: {:?}\n{sequence}{world}",
+            verdict.unwrap_err()
+        );
     }
     assert!(found.is_empty(), "see the sequences above");
-    println!("{} sequences from seed {first} keep all three properties", end - first);
+    println!(
+        "{} sequences from seed {first} keep all three properties",
+        end - first
+    );
 }
 
 #[test]
 fn an_edit_during_a_full_refund_arrives_when_that_refund_is_deleted() {
     use Event::{ChangeAddress, DeleteRefund, Edit, RefundRest, ShipAll};
     let any = Sequence::generate(0).setup;
-    let setup = Setup { method: generator::Method::Card, ordered: [3, 2], erp_amends: true, has_clerk: true, ..any };
-    let events = [ShipAll, Edit(0, 2), RefundRest, Edit(1, -2), ChangeAddress, DeleteRefund];
-    let steps = events.map(|event| Step { event, webhook: Webhook::Once, erp_lags: false }).into();
+    let setup = Setup {
+        method: generator::Method::Card,
+        ordered: [3, 2],
+        erp_amends: true,
+        has_clerk: true,
+        ..any
+    };
+    let events = [
+        ShipAll,
+        Edit(0, 2),
+        RefundRest,
+        Edit(1, -2),
+        ChangeAddress,
+        DeleteRefund,
+    ];
+    let steps = events
+        .map(|event| Step {
+            event,
+            webhook: Webhook::Once,
+            erp_lags: false,
+        })
+        .into();
     assert_eq!(play(&Sequence { setup, steps }, None).1, Ok(()));
 }
 
 #[test]
 fn planted_bugs_are_found_and_shrunk() {
-    for bug in [Bug::CreditsRepayments, Bug::CancelsWhenMarkedRefunded, Bug::KeepsMoneyOfCancelledOrder] {
+    for bug in [
+        Bug::CreditsRepayments,
+        Bug::CancelsWhenMarkedRefunded,
+        Bug::KeepsMoneyOfCancelledOrder,
+    ] {
         let found = failures(0..20_000, Some(bug));
-        let (seed, shortest) = found.iter().min_by_key(|(_, sequence)| sequence.steps.len()).expect("it is found");
+        let (seed, shortest) = found
+            .iter()
+            .min_by_key(|(_, sequence)| sequence.steps.len())
+            .expect("it is found");
         println!("{bug:?} is found with seed {seed}:\n{shortest}");
         assert!(shortest.steps.len() <= 3, "{bug:?}");
         assert_eq!(play(shortest, None).1, Ok(()), "without {bug:?}");

@@ -8,7 +8,11 @@ pub const SHIPPING: i64 = 10;
 
 /// What these goods cost, with their shipping.
 pub fn price(pieces: Pieces) -> i64 {
-    SHIPPING + PRODUCTS.iter().map(|&product| pieces[product] * PRICES[product]).sum::<i64>()
+    SHIPPING
+        + PRODUCTS
+            .iter()
+            .map(|&product| pieces[product] * PRICES[product])
+            .sum::<i64>()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,14 +52,26 @@ pub struct Shop {
 }
 
 impl Shop {
-    pub fn new(Setup { method, ordered, .. }: Setup) -> Shop {
+    pub fn new(
+        Setup {
+            method, ordered, ..
+        }: Setup,
+    ) -> Shop {
         Shop {
             method,
-            status: if method == Method::Transfer { Status::OnHold } else { Status::Processing },
+            status: if method == Method::Transfer {
+                Status::OnHold
+            } else {
+                Status::Processing
+            },
             ordered,
             address: 0,
             paid_at: (method == Method::Card).then_some(0),
-            cash: if method == Method::Card { price(ordered) } else { 0 },
+            cash: if method == Method::Card {
+                price(ordered)
+            } else {
+                0
+            },
             refunds: Vec::new(),
             was_reduced: false,
             removed: [false; 2],
@@ -89,11 +105,18 @@ impl Shop {
 
     /// The shop refunds no more than the current total, and a gateway no more than it has got.
     pub fn refundable(&self) -> i64 {
-        if self.paid_at.is_some() { self.rest().min(self.cash) } else { self.rest() }
+        if self.paid_at.is_some() {
+            self.rest().min(self.cash)
+        } else {
+            self.rest()
+        }
     }
 
     pub fn refunded_pieces(&self, product: Product) -> i64 {
-        self.refunds.iter().map(|refund| i64::from(refund.piece == Some(product))).sum()
+        self.refunds
+            .iter()
+            .map(|refund| i64::from(refund.piece == Some(product)))
+            .sum()
     }
 
     pub fn is_active(&self) -> bool {
@@ -111,7 +134,11 @@ impl Shop {
     pub fn edit(&mut self, product: Product, change: i64) {
         let mut ordered = self.ordered;
         ordered[product] = (ordered[product] + change).max(0);
-        if self.is_active() && !self.removed[product] && ordered != [0, 0] && ordered != self.ordered {
+        if self.is_active()
+            && !self.removed[product]
+            && ordered != [0, 0]
+            && ordered != self.ordered
+        {
             self.ordered = ordered;
             self.removed[product] = ordered[product] == 0;
             self.was_reduced |= change < 0;
@@ -119,11 +146,17 @@ impl Shop {
     }
 
     pub fn refund(&mut self, amount: i64, piece: Option<Product>, tick: i64) {
-        let has_piece = piece.is_none_or(|product| self.refunded_pieces(product) < self.ordered[product]);
+        let has_piece =
+            piece.is_none_or(|product| self.refunded_pieces(product) < self.ordered[product]);
         if has_piece && (1..=self.refundable()).contains(&amount) {
             let paid_out = amount.min(self.cash);
             self.cash -= paid_out;
-            self.refunds.push(Refund { tick, amount, piece, paid_out });
+            self.refunds.push(Refund {
+                tick,
+                amount,
+                piece,
+                paid_out,
+            });
             if self.rest() == 0 {
                 self.status = Status::Refunded;
             }
@@ -147,6 +180,10 @@ impl Shop {
     }
 
     pub fn reopen(&mut self) {
-        self.status = if self.awaits_transfer() { Status::OnHold } else { Status::Processing };
+        self.status = if self.awaits_transfer() {
+            Status::OnHold
+        } else {
+            Status::Processing
+        };
     }
 }

@@ -21,7 +21,11 @@ impl Shop {
     pub fn fetch_refunds(&self) -> Vec<ShopRefund> {
         let fetched = |refund: &Refund| {
             let amount = refund.amount.into();
-            let line = |product: Product| ShopRefundLine { line_id: NAMES[product].to_owned(), qty: 1.into(), amount };
+            let line = |product: Product| ShopRefundLine {
+                line_id: NAMES[product].to_owned(),
+                qty: 1.into(),
+                amount,
+            };
             let lines = refund.piece.map(line).into_iter().collect();
             ShopRefund {
                 id: refund.tick.to_string(),
@@ -35,7 +39,11 @@ impl Shop {
     }
 
     pub fn snapshot(&self) -> Snapshot {
-        let listed = |refund| ShopRefund { refunded_at: None, lines: Vec::new(), ..refund };
+        let listed = |refund| ShopRefund {
+            refunded_at: None,
+            lines: Vec::new(),
+            ..refund
+        };
         Snapshot {
             stage: match self.status {
                 Status::Processing | Status::OnHold | Status::Completed => Stage::Purchased,
@@ -55,7 +63,11 @@ impl Shop {
                 reference: "1".to_owned(),
                 deferred: self.method != Method::Card,
             }),
-            refund_ids: self.refunds.iter().map(|refund| refund.tick.to_string()).collect(),
+            refund_ids: self
+                .refunds
+                .iter()
+                .map(|refund| refund.tick.to_string())
+                .collect(),
             refunds: Some(self.fetch_refunds().into_iter().map(listed).collect()),
             ..Snapshot::default()
         }

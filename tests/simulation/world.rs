@@ -29,7 +29,10 @@ impl World {
         let erp = if setup.erp_amends {
             Capabilities::ALL
         } else {
-            Capabilities { reopens: true, ..Capabilities::default() }
+            Capabilities {
+                reopens: true,
+                ..Capabilities::default()
+            }
         };
         World {
             service: Service::new(&shop, erp, setup.invoice.filter(|_| setup.erp_amends), bug),
@@ -41,12 +44,20 @@ impl World {
         }
     }
 
-    pub fn play(&mut self, Step { event, webhook, erp_lags }: Step) {
+    pub fn play(
+        &mut self,
+        Step {
+            event,
+            webhook,
+            erp_lags,
+        }: Step,
+    ) {
         if !erp_lags {
             self.run_workers();
         }
         // No snapshot has the amount paid, so nobody can demand it after an unseen change of it.
-        let is_payment_unseen = self.shop.paid_at.is_some() && self.service.snapshot.payment.is_none();
+        let is_payment_unseen =
+            self.shop.paid_at.is_some() && self.service.snapshot.payment.is_none();
         if is_payment_unseen && matches!(event, Event::Edit(..) | Event::DeleteRefund) {
             self.poll_shop();
         }
@@ -56,11 +67,17 @@ impl World {
             (Event::CancelInErp, Some(sale)) => sale.is_cancelled |= sale.invoiced == 0,
             (Event::ShipAll, Some(sale)) => sale.ship(sale.ready()),
             (Event::ShipPiece(one), Some(sale)) => {
-                sale.ship(PRODUCTS.map(|product| sale.ready()[product].min(i64::from(product == one))));
+                sale.ship(
+                    PRODUCTS.map(|product| sale.ready()[product].min(i64::from(product == one))),
+                );
             }
-            (Event::Return(product), Some(sale)) => sale.returned[product] += sale.kept(product).min(1),
+            (Event::Return(product), Some(sale)) => {
+                sale.returned[product] += sale.kept(product).min(1)
+            }
             (Event::Invoice, Some(sale)) => sale.invoice(),
-            (Event::EditInErp(edit), Some(sale)) if self.service.erp.amends => sale.edit_by_staff(edit),
+            (Event::EditInErp(edit), Some(sale)) if self.service.erp.amends => {
+                sale.edit_by_staff(edit)
+            }
             _ => {}
         }
     }
@@ -116,7 +133,9 @@ impl World {
                 // A reopening cannot be seen without a snapshot of the cancellation before it.
                 self.poll_shop();
             }
-            if self.service.checked_version != self.service.version && (had_issues || self.service.wants_recheck()) {
+            if self.service.checked_version != self.service.version
+                && (had_issues || self.service.wants_recheck())
+            {
                 self.service.recheck(&self.shop);
             }
             if self.service.version == version {
@@ -142,7 +161,18 @@ impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ledger = &self.service.ledger;
         writeln!(f, "  {:?}\n  {:?}", self.shop, self.sale)?;
-        writeln!(f, "  {:?}, {}, stop {:?}, {:?}", ledger.state, ledger.fulfilment, ledger.stop(), ledger.balance())?;
-        self.service.issues.0.iter().try_for_each(|(issue, state)| writeln!(f, "  {state}: {}", issue.text()))
+        writeln!(
+            f,
+            "  {:?}, {}, stop {:?}, {:?}",
+            ledger.state,
+            ledger.fulfilment,
+            ledger.stop(),
+            ledger.balance()
+        )?;
+        self.service
+            .issues
+            .0
+            .iter()
+            .try_for_each(|(issue, state)| writeln!(f, "  {state}: {}", issue.text()))
     }
 }

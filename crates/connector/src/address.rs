@@ -35,7 +35,9 @@ pub fn host(url: &Url, allow_private: bool) -> Result<String, Failure> {
         Ok(Host::Ipv4(address)) => reachable(IpAddr::V4(address), allow_private),
         Ok(Host::Ipv6(address)) => reachable(IpAddr::V6(address), allow_private),
         Ok(Host::Domain(name)) if is_hostname(&name) => Ok(name),
-        Ok(Host::Domain(_)) | Err(_) => misconfigured("the URL has an invalid hostname or IP address"),
+        Ok(Host::Domain(_)) | Err(_) => {
+            misconfigured("the URL has an invalid hostname or IP address")
+        }
     }
 }
 
@@ -57,7 +59,8 @@ fn reachable(address: IpAddr, allow_private: bool) -> Result<String, Failure> {
 fn is_hostname(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-    let is_label = |label: &str| (1..=MAX_LABEL).contains(&label.len()) && label.bytes().all(is_letter);
+    let is_label =
+        |label: &str| (1..=MAX_LABEL).contains(&label.len()) && label.bytes().all(is_letter);
     name.len() <= MAX_HOSTNAME && name.split('.').all(is_label)
 }
 
@@ -69,7 +72,8 @@ mod tests {
     use crate::Failure;
 
     fn read(url: &str, allow_private: bool) -> Result<String, String> {
-        host(&Url::parse(url).expect("a valid URL"), allow_private).map_err(|failure| match failure {
+        host(&Url::parse(url).expect("a valid URL"), allow_private).map_err(|failure| match failure
+        {
             Failure::Misconfigured(text) => text,
             other => panic!("{url}: {other:?}"),
         })
@@ -88,14 +92,20 @@ mod tests {
         ] {
             assert_eq!(read(url, false).as_deref(), Ok(found), "{url}");
         }
-        assert_eq!(read("smtp://127.0.0.1:25", true).as_deref(), Ok("127.0.0.1"));
+        assert_eq!(
+            read("smtp://127.0.0.1:25", true).as_deref(),
+            Ok("127.0.0.1")
+        );
     }
 
     #[test]
     fn an_invalid_url_is_rejected_without_quoting_it() {
         let long = format!("https://{}.example", "a".repeat(64));
         for (url, expected) in [
-            ("https://user:topsecret@erp.example/o", "a username or password"),
+            (
+                "https://user:topsecret@erp.example/o",
+                "a username or password",
+            ),
             ("https://topsecret@erp.example/o", "a username or password"),
             ("smtp://:topsecret@mail.example", "a username or password"),
             ("https://erp.example/o#topsecret", "a fragment"),
@@ -112,7 +122,10 @@ mod tests {
             (&long, "invalid hostname"),
         ] {
             let message = read(url, true).expect_err(url);
-            assert!(message.contains(expected) && !message.contains("topsecret"), "{url}: {message}");
+            assert!(
+                message.contains(expected) && !message.contains("topsecret"),
+                "{url}: {message}"
+            );
         }
         for url in [
             "smtp://127.0.0.1:25",
@@ -121,7 +134,12 @@ mod tests {
             "smtp://%31%32%37.0.0.1",
             "smtp://2130706433",
         ] {
-            assert!(read(url, false).expect_err(url).contains("in a private network"), "{url}");
+            assert!(
+                read(url, false)
+                    .expect_err(url)
+                    .contains("in a private network"),
+                "{url}"
+            );
         }
     }
 }

@@ -21,7 +21,10 @@ const LATE: Duration = Duration::from_millis(250);
 ///
 /// It can only read in that time, because a [`Socket`](crate::socket::Socket) writes nothing after
 /// its deadline.
-pub async fn await_response<T>(until: Instant, response: impl Future<Output = T>) -> Result<T, Elapsed> {
+pub async fn await_response<T>(
+    until: Instant,
+    response: impl Future<Output = T>,
+) -> Result<T, Elapsed> {
     let mut response = pin!(response);
     match timeout_at(until.into(), &mut response).await {
         Err(_) => timeout(until.elapsed().min(GRACE), response).await,
@@ -55,7 +58,13 @@ mod tests {
         let past = now.checked_sub(GRACE).unwrap();
         let future = now + Duration::from_mins(1);
         let waits = || async { tokio::task::yield_now().await };
-        assert_eq!([work_until(future, waits()).await, work_until(past, async {}).await], [Some(()); 2]);
+        assert_eq!(
+            [
+                work_until(future, waits()).await,
+                work_until(past, async {}).await
+            ],
+            [Some(()); 2]
+        );
         let mut has_resumed = false;
         let soon = Instant::now() + Duration::from_millis(20);
         let frozen = async {

@@ -110,7 +110,10 @@ pub trait Driver: Send + Sync {
 /// The parts of the order lifecycle in which ERPs differ. A gateway gets no message that its ERP
 /// cannot act on; the order gets an issue instead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one thing"
+)]
 pub struct Capabilities {
     /// Whether it accepts [`MessageType::OrderAmended`].
     pub amends: bool,
@@ -124,14 +127,21 @@ pub struct Capabilities {
 
 impl Capabilities {
     /// Those of an ERP that follows the whole lifecycle.
-    pub const ALL: Capabilities =
-        Capabilities { amends: true, reopens: true, withdraws_refunds: true, ships_refunded_goods: false };
+    pub const ALL: Capabilities = Capabilities {
+        amends: true,
+        reopens: true,
+        withdraws_refunds: true,
+        ships_refunded_goods: false,
+    };
 }
 
 /// The failure of a message that was queued for another kind of ERP. See [`Capabilities`].
 #[must_use]
 pub fn unsupported(message_type: MessageType) -> Failure {
-    Failure::Rejected(format!("this kind of ERP does not support {}; do it there by hand", message_type.as_str()))
+    Failure::Rejected(format!(
+        "this kind of ERP does not support {}; do it there by hand",
+        message_type.as_str()
+    ))
 }
 
 /// The connection to one tenant's ERP.
@@ -194,7 +204,9 @@ pub trait Gateway: Send + Sync {
     /// out only if the ERP does not show it.
     async fn sales(&self, references: &[String]) -> Result<Vec<ChangedSale>, Failure> {
         let _ = references;
-        Err(Failure::Misconfigured("this kind of ERP does not report its books".to_owned()))
+        Err(Failure::Misconfigured(
+            "this kind of ERP does not report its books".to_owned(),
+        ))
     }
 
     /// Reads the stock figures of all products. Once an order is delivered, they must count it.
@@ -239,7 +251,10 @@ impl MessageType {
     /// Whether the message is about a refund.
     #[must_use]
     pub fn is_refund(self) -> bool {
-        matches!(self, MessageType::RefundCreated | MessageType::RefundWithdrawn)
+        matches!(
+            self,
+            MessageType::RefundCreated | MessageType::RefundWithdrawn
+        )
     }
 
     /// Whether the message goes into the queue of refunds, where it holds up no order.
@@ -310,14 +325,22 @@ impl Outgoing {
     ///
     /// # Errors
     /// [`Failure::Conflict`] if it is unreadable.
-    pub fn new(message_id: &str, payload: &str, number: i32, now: Timestamp) -> Result<Outgoing, Failure> {
+    pub fn new(
+        message_id: &str,
+        payload: &str,
+        number: i32,
+        now: Timestamp,
+    ) -> Result<Outgoing, Failure> {
         let unreadable = |what: &str| Failure::Conflict(format!("the stored message {what}"));
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable("cannot be read"))?;
         let message_type = document.text("type").and_then(MessageType::from_text);
         Ok(Outgoing {
             message_id: message_id.to_owned(),
             message_type: message_type.ok_or_else(|| unreadable("has an unknown type"))?,
-            reference: document.text("reference").ok_or_else(|| unreadable("has no reference"))?.to_owned(),
+            reference: document
+                .text("reference")
+                .ok_or_else(|| unreadable("has no reference"))?
+                .to_owned(),
             payload: payload.to_owned(),
             content: Content::read(&document),
             ledger: None,
@@ -333,7 +356,11 @@ impl Outgoing {
     /// may still be running: both would take even longer.
     #[must_use]
     pub fn verification(&self, gateway: &dyn Gateway) -> Verification {
-        let is_long = self.content.order.as_ref().is_some_and(|order| order.items.len() >= MANY_LINES);
+        let is_long = self
+            .content
+            .order
+            .as_ref()
+            .is_some_and(|order| order.items.len() >= MANY_LINES);
         match gateway.verification(self.message_type) {
             Verification::LookupThenSend if is_long => Verification::LookupAndWait,
             other => other,
@@ -346,6 +373,7 @@ impl Outgoing {
     /// [`Failure::Conflict`] if there is none.
     pub fn order(&self) -> Result<Order, Failure> {
         let order = self.content.order.clone().map(line_taxes::restated);
-        order.ok_or_else(|| Failure::Conflict("the stored message has no readable order".to_owned()))
+        order
+            .ok_or_else(|| Failure::Conflict("the stored message has no readable order".to_owned()))
     }
 }

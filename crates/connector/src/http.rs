@@ -57,7 +57,10 @@ impl Request {
             .method(method)
             .uri(&url[Position::BeforePath..Position::AfterQuery])
             .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
-            .header(USER_AGENT, concat!("order-service/", env!("CARGO_PKG_VERSION")));
+            .header(
+                USER_AGENT,
+                concat!("order-service/", env!("CARGO_PKG_VERSION")),
+            );
         Request {
             url,
             head,
@@ -70,7 +73,10 @@ impl Request {
 
     /// Adds a header. An invalid name or value fails when the request is sent.
     pub fn header(self, name: &str, value: impl Display) -> Request {
-        Request { head: self.head.header(name, value.to_string()), ..self }
+        Request {
+            head: self.head.header(name, value.to_string()),
+            ..self
+        }
     }
 
     /// Sets the body.
@@ -80,18 +86,27 @@ impl Request {
 
     /// Overrides the client's timeout.
     pub fn timeout(self, timeout: Duration) -> Request {
-        Request { timeout: Some(timeout), ..self }
+        Request {
+            timeout: Some(timeout),
+            ..self
+        }
     }
 
     /// Truncates the response body to this many bytes, instead of 64 KiB.
     pub fn max_response(self, bytes: usize) -> Request {
-        Request { max_response: bytes, ..self }
+        Request {
+            max_response: bytes,
+            ..self
+        }
     }
 
     /// Accepts a response that arrived while this process was frozen past the timeout. That is
     /// right for a write, whose result stays true, but not for a lookup, which may be stale.
     pub fn accept_late_response(self) -> Request {
-        Request { accepts_late_response: true, ..self }
+        Request {
+            accepts_late_response: true,
+            ..self
+        }
     }
 }
 
@@ -125,15 +140,24 @@ impl Client {
     /// If the system has no root certificates: see [`require_root_certificates`].
     #[must_use]
     pub fn new(timeout: Duration, allow_private: bool) -> Client {
-        let mut tls = socket::tls_config().expect("the system has root certificates; if not, install ca-certificates");
+        let mut tls = socket::tls_config()
+            .expect("the system has root certificates; if not, install ca-certificates");
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Client { tls: Arc::new(tls).into(), timeout, allow_private, peer: Peer::Erp }
+        Client {
+            tls: Arc::new(tls).into(),
+            timeout,
+            allow_private,
+            peer: Peer::Erp,
+        }
     }
 
     /// The same client for another peer. A new client talks to an ERP.
     #[must_use]
     pub fn with_peer(&self, peer: Peer) -> Client {
-        Client { peer, ..self.clone() }
+        Client {
+            peer,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn peer(&self) -> Peer {
@@ -171,30 +195,54 @@ impl Client {
         response.unwrap_or_else(|_| Err(response_timeout(self.peer)))
     }
 
-    async fn connect_and_send(&self, request: Request, deadline: Instant) -> Result<Response, Failure> {
+    async fn connect_and_send(
+        &self,
+        request: Request,
+        deadline: Instant,
+    ) -> Result<Response, Failure> {
         let peer = self.peer;
-        let Request { url, mut head, body, max_response, .. } = request;
+        let Request {
+            url,
+            mut head,
+            body,
+            max_response,
+            ..
+        } = request;
         if let Some(traceparent) = traceparent::current() {
             head = head.header("traceparent", traceparent);
         }
         let body_length = body.len();
-        let invalid = |_| Failure::Misconfigured("these settings produce an invalid HTTP request".to_owned());
+        let invalid =
+            |_| Failure::Misconfigured("these settings produce an invalid HTTP request".to_owned());
         let mut request = head.body(body).map_err(invalid)?;
         // Some firewalls block clients that send no `Accept`.
-        request.headers_mut().entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+        request
+            .headers_mut()
+            .entry(ACCEPT)
+            .or_insert(HeaderValue::from_static("*/*"));
 
         // Connecting times out before the request does, so that it is reported as "not sent".
         let connect_by = (Instant::now() + CONNECT_TIMEOUT.min(self.timeout / 2)).into();
         let host = address::host(&url, self.allow_private)?;
         let port = url.port_or_known_default().unwrap_or_default();
-        let socket = timeout_at(connect_by, Socket::connect(&host, port, self.allow_private, deadline)).await;
-        let mut socket = socket.map_err(|_| not_connected(peer))??.ok_or_else(|| not_connected(peer))?;
+        let socket = timeout_at(
+            connect_by,
+            Socket::connect(&host, port, self.allow_private, deadline),
+        )
+        .await;
+        let mut socket = socket
+            .map_err(|_| not_connected(peer))??
+            .ok_or_else(|| not_connected(peer))?;
         let stream: Box<dyn Stream + '_> = if url.scheme() == "http" {
             Box::new(&mut socket)
         } else {
             let name = ServerName::try_from(host).map_err(|reason| tls_rejected(peer, &reason))?;
             let handshake = timeout_at(connect_by, self.tls.connect(name, &mut socket)).await;
-            Box::new(handshake.map_err(|_| not_connected(peer))?.map_err(|error| handshake_failure(peer, &error))?)
+            Box::new(
+                handshake
+                    .map_err(|_| not_connected(peer))?
+                    .map_err(|error| handshake_failure(peer, &error))?,
+            )
         };
         // After a freeze, a connection that is ready wins against a timer that has expired.
         if Instant::now() >= deadline {
@@ -202,11 +250,16 @@ impl Client {
         }
 
         let response = exchange(stream, request, max_response).await;
-        let response = response
-            .map_err(|_| Failure::Unknown(format!("the connection closed before {peer}'s response was complete")))?;
+        let response = response.map_err(|_| {
+            Failure::Unknown(format!(
+                "the connection closed before {peer}'s response was complete"
+            ))
+        })?;
         if (200..300).contains(&response.status) {
             if socket.flushed_bytes() <= body_length {
-                return Err(Failure::Unknown(format!("{peer} reported success without reading the whole request")));
+                return Err(Failure::Unknown(format!(
+                    "{peer} reported success without reading the whole request"
+                )));
             }
             // An orderly close lets the kernel deliver what it still holds.
             let _ = socket.shutdown().await;
@@ -217,10 +270,17 @@ impl Client {
 
 /// Sends the request and reads the response. The connection is polled here instead of being
 /// spawned, so it ends with this future.
-async fn exchange(stream: impl Stream, request: hyper::Request<String>, limit: usize) -> hyper::Result<Response> {
+async fn exchange(
+    stream: impl Stream,
+    request: hyper::Request<String>,
+    limit: usize,
+) -> hyper::Result<Response> {
     let started = Instant::now();
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let response = pin!(async move { read_response(sender.send_request(request).await?, limit, started).await });
+    let response =
+        pin!(
+            async move { read_response(sender.send_request(request).await?, limit, started).await }
+        );
     match select(response, connection).await {
         // A server may acknowledge a request before it has read the body. It still needs the rest.
         Either::Left((Ok(response), connection)) if (200..300).contains(&response.status) => {
@@ -236,7 +296,11 @@ async fn exchange(stream: impl Stream, request: hyper::Request<String>, limit: u
     }
 }
 
-async fn read_response(response: hyper::Response<Incoming>, limit: usize, started: Instant) -> hyper::Result<Response> {
+async fn read_response(
+    response: hyper::Response<Incoming>,
+    limit: usize,
+    started: Instant,
+) -> hyper::Result<Response> {
     let (head, mut frames) = response.into_parts();
     let status = head.status.as_u16();
     let mut body = Vec::new();
@@ -249,8 +313,14 @@ async fn read_response(response: hyper::Response<Incoming>, limit: usize, starte
         }
     }
     body.truncate(limit);
-    let body = String::from_utf8(body).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-    Ok(Response { status, headers: head.headers, body, elapsed: started.elapsed() })
+    let body = String::from_utf8(body)
+        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+    Ok(Response {
+        status,
+        headers: head.headers,
+        body,
+        elapsed: started.elapsed(),
+    })
 }
 
 fn not_connected(peer: Peer) -> Failure {
@@ -258,12 +328,16 @@ fn not_connected(peer: Peer) -> Failure {
 }
 
 fn tls_rejected(peer: Peer, reason: &dyn Display) -> Failure {
-    Failure::Unreachable(format!("the TLS handshake with {peer} failed, or its certificate is invalid: {reason}"))
+    Failure::Unreachable(format!(
+        "the TLS handshake with {peer} failed, or its certificate is invalid: {reason}"
+    ))
 }
 
 /// A handshake that was merely interrupted carries no rustls error, and may succeed next time.
 fn handshake_failure(peer: Peer, error: &std::io::Error) -> Failure {
-    let reason = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    let reason = error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>());
     reason.map_or_else(|| not_connected(peer), |reason| tls_rejected(peer, reason))
 }
 
@@ -296,7 +370,7 @@ pub fn bearer_key(name: &str, key: &str, erp: &str) -> Result<String, Failure> {
 
 /// Checks at startup that TLS can work. The error says how to fix it.
 pub fn require_root_certificates() -> Result<(), &'static str> {
-    socket::tls_config()
-        .map(drop)
-        .map_err(|_| "the system has no root certificates; install ca-certificates, or set SSL_CERT_FILE")
+    socket::tls_config().map(drop).map_err(
+        |_| "the system has no root certificates; install ca-certificates, or set SSL_CERT_FILE",
+    )
 }

@@ -19,37 +19,62 @@ pub struct Receipt {
 
 impl Receipt {
     /// The ERP has cancelled the order.
-    pub const CANCELLED: Receipt = Receipt { erp_reference: None, before: false, detail: "cancelled in the ERP" };
+    pub const CANCELLED: Receipt = Receipt {
+        erp_reference: None,
+        before: false,
+        detail: "cancelled in the ERP",
+    };
 
     /// The ERP had cancelled the order before.
-    pub const CANCELLED_BEFORE: Receipt =
-        Receipt { before: true, detail: "already cancelled in the ERP", ..Receipt::CANCELLED };
+    pub const CANCELLED_BEFORE: Receipt = Receipt {
+        before: true,
+        detail: "already cancelled in the ERP",
+        ..Receipt::CANCELLED
+    };
 
     /// The ERP has no such order, so there is nothing to cancel.
-    pub const NOTHING_TO_CANCEL: Receipt =
-        Receipt { before: true, detail: "the ERP has no such order", ..Receipt::CANCELLED };
+    pub const NOTHING_TO_CANCEL: Receipt = Receipt {
+        before: true,
+        detail: "the ERP has no such order",
+        ..Receipt::CANCELLED
+    };
 
     /// The refund gets no credit note.
-    pub const NOTHING_TO_CREDIT: Receipt =
-        Receipt { erp_reference: None, before: false, detail: "the refund needs no credit note" };
+    pub const NOTHING_TO_CREDIT: Receipt = Receipt {
+        erp_reference: None,
+        before: false,
+        detail: "the refund needs no credit note",
+    };
 
     /// The ERP accepted it in this attempt.
     #[must_use]
     pub fn created(erp_reference: Option<String>) -> Receipt {
-        Receipt { erp_reference, before: false, detail: "accepted by the ERP" }
+        Receipt {
+            erp_reference,
+            before: false,
+            detail: "accepted by the ERP",
+        }
     }
 
     /// The ERP had it before, from an earlier attempt whose response was lost.
     #[must_use]
     pub fn already_there(erp_reference: Option<String>) -> Receipt {
-        Receipt { erp_reference, before: true, detail: "already exists in the ERP" }
+        Receipt {
+            erp_reference,
+            before: true,
+            detail: "already exists in the ERP",
+        }
     }
 
     /// The receipt of a booking, which says so if its period `is_locked`.
     #[must_use]
     pub fn in_period(self, is_locked: bool) -> Receipt {
         let detail = "its date is in a locked period, so the ERP books it in an open one";
-        if is_locked { Receipt { detail, ..self } } else { self }
+        if is_locked {
+            Receipt { detail, ..self }
+        } else {
+            self
+        }
     }
 }
 
@@ -117,7 +142,9 @@ pub enum Failure {
         retry_after: Option<Duration>,
     },
     /// A lookup's "not found" came from a cache, and may predate the order. It proves nothing.
-    #[error("the lookup's 404 is too old by its Age header; if this repeats, disable caching of lookups")]
+    #[error(
+        "the lookup's 404 is too old by its Age header; if this repeats, disable caching of lookups"
+    )]
     StaleLookup,
     /// The connection is of the kind `none`: the tenant has no ERP, or the shop is not notified.
     #[error("the connection is of the kind 'none', so nothing is sent")]
@@ -151,7 +178,11 @@ impl Failure {
     #[must_use]
     pub fn no_product(line: &OrderLine, detail: String) -> Failure {
         match Source::of_line(line) {
-            Some(missing) => Failure::Unmapped { missing, kind: FailureKind::Rejected, detail },
+            Some(missing) => Failure::Unmapped {
+                missing,
+                kind: FailureKind::Rejected,
+                detail,
+            },
             None => Failure::Rejected(detail),
         }
     }
@@ -160,14 +191,20 @@ impl Failure {
 /// The explanation of a result, for operators.
 #[must_use]
 pub fn detail(result: &Result<Receipt, Failure>) -> String {
-    result.as_ref().map_or_else(|failure| storable(&failure.to_string()), |receipt| receipt.detail.to_owned())
+    result.as_ref().map_or_else(
+        |failure| storable(&failure.to_string()),
+        |receipt| receipt.detail.to_owned(),
+    )
 }
 
 /// Makes a destination's text fit for a row or a log line: at most 2,000 characters, and without
 /// U+0000, which PostgreSQL rejects.
 #[must_use]
 pub fn storable(text: &str) -> String {
-    text.chars().filter(|character| *character != '\0').take(2_000).collect()
+    text.chars()
+        .filter(|character| *character != '\0')
+        .take(2_000)
+        .collect()
 }
 
 /// The most characters of an explanation that are stored with an attempt.
@@ -185,6 +222,9 @@ mod tests {
 
     #[test]
     fn a_destinations_text_fits_into_a_row() {
-        assert_eq!(detail(&Err(Failure::Misconfigured("\0č".repeat(100_000)))), "č".repeat(2_000));
+        assert_eq!(
+            detail(&Err(Failure::Misconfigured("\0č".repeat(100_000)))),
+            "č".repeat(2_000)
+        );
     }
 }

@@ -83,9 +83,15 @@ mod tests {
         ] {
             assert!(!is_public(address.parse().expect(address)), "{address}");
         }
-        for address in
-            ["1.1.1.1", "93.184.216.34", "172.32.0.1", "100.128.0.1", "::ffff:1.1.1.1", "2606:4700::1111", "2a00::1"]
-        {
+        for address in [
+            "1.1.1.1",
+            "93.184.216.34",
+            "172.32.0.1",
+            "100.128.0.1",
+            "::ffff:1.1.1.1",
+            "2606:4700::1111",
+            "2a00::1",
+        ] {
             assert!(is_public(address.parse().expect(address)), "{address}");
         }
     }

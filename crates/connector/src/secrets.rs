@@ -21,20 +21,28 @@ impl Secrets {
     /// The webhook secret that `name` is replacing: the variable `<name>_PREVIOUS`, unless it is blank.
     #[must_use]
     pub fn previous(&self, name: &str) -> Option<&str> {
-        self.get(&format!("{name}_PREVIOUS")).filter(|secret| !secret.trim().is_empty())
+        self.get(&format!("{name}_PREVIOUS"))
+            .filter(|secret| !secret.trim().is_empty())
     }
 }
 
 /// Keeps only the variables that have the prefix.
 impl FromIterator<(String, String)> for Secrets {
     fn from_iter<V: IntoIterator<Item = (String, String)>>(variables: V) -> Secrets {
-        Secrets(variables.into_iter().filter(|(name, _)| name.starts_with(SECRET_PREFIX)).collect())
+        Secrets(
+            variables
+                .into_iter()
+                .filter(|(name, _)| name.starts_with(SECRET_PREFIX))
+                .collect(),
+        )
     }
 }
 
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.0.keys().map(|name| (name, "***"))).finish()
+        f.debug_map()
+            .entries(self.0.keys().map(|name| (name, "***")))
+            .finish()
     }
 }
 
@@ -46,15 +54,20 @@ mod tests {
     #[test]
     fn a_blank_previous_secret_is_unset() {
         for (value, expected) in [("old", Some("old")), ("", None), (" ", None)] {
-            let secrets = Secrets::from_iter([("ORDERS_SECRET_A_PREVIOUS".to_owned(), value.to_owned())]);
+            let secrets =
+                Secrets::from_iter([("ORDERS_SECRET_A_PREVIOUS".to_owned(), value.to_owned())]);
             assert_eq!(secrets.previous("ORDERS_SECRET_A"), expected);
         }
     }
 
     #[test]
     fn keeps_only_prefixed_variables_and_hides_their_values() {
-        let variables = [("ORDERS_SECRET_TRYTON", "hunter2"), ("AWS_SECRET_KEY", "hunter3")];
-        let secrets = Secrets::from_iter(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let variables = [
+            ("ORDERS_SECRET_TRYTON", "hunter2"),
+            ("AWS_SECRET_KEY", "hunter3"),
+        ];
+        let secrets =
+            Secrets::from_iter(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
         assert_eq!(secrets.get("ORDERS_SECRET_TRYTON"), Some("hunter2"));
         assert_eq!(secrets.get("AWS_SECRET_KEY"), None);
         assert_eq!(format!("{secrets:?}"), r#"{"ORDERS_SECRET_TRYTON": "***"}"#);

@@ -35,12 +35,22 @@ impl Access {
     ///
     /// # Errors
     /// [`Failure::Misconfigured`] if either is missing, or the URL is not allowed.
-    pub fn of<'a>(&'a self, settings: impl Into<Settings<'a>>) -> Result<(Url, (&'a str, &'a str)), Failure> {
+    pub fn of<'a>(
+        &'a self,
+        settings: impl Into<Settings<'a>>,
+    ) -> Result<(Url, (&'a str, &'a str)), Failure> {
         let settings = settings.into();
         let misconfigured = |text: &str| Failure::Misconfigured(text.to_owned());
-        let url = settings.url.ok_or_else(|| misconfigured("the connection has no URL"))?;
-        let name = settings.secret_name.ok_or_else(|| misconfigured("the connection has no secret"))?;
-        let secret = self.secrets.get(name).ok_or_else(|| misconfigured(&format!("the variable {name} is not set")))?;
+        let url = settings
+            .url
+            .ok_or_else(|| misconfigured("the connection has no URL"))?;
+        let name = settings
+            .secret_name
+            .ok_or_else(|| misconfigured("the connection has no secret"))?;
+        let secret = self
+            .secrets
+            .get(name)
+            .ok_or_else(|| misconfigured(&format!("the variable {name} is not set")))?;
         Ok((self.client.check(url)?, (name, secret)))
     }
 }

@@ -84,7 +84,11 @@ pub trait ShopConnector: Send + Sync {
     ///
     /// # Errors
     /// [`Failure::Misconfigured`], with a message that says what to change.
-    fn notifier(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn ShopGateway>, Failure>;
+    fn notifier(
+        &self,
+        settings: Settings<'_>,
+        access: &Access,
+    ) -> Result<Box<dyn ShopGateway>, Failure>;
 }
 
 /// The `variantId` of a shop's variation. Frozen: mappings are stored under it.
@@ -96,7 +100,10 @@ pub fn variant_id(channel: &str, id_in_shop: &str, choices: &[(String, String)])
     if choices.is_empty() {
         return format!("{channel}#{id_in_shop}");
     }
-    let mut choices: Vec<String> = choices.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let mut choices: Vec<String> = choices
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
     choices.sort();
     let digest = Sha256::digest(choices.join("\n"));
     format!("{channel}#{id_in_shop}~{}", hex::encode(&digest[..6]))
@@ -175,7 +182,10 @@ pub enum Stage {
 
 /// An order as it was in the shop at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one thing"
+)]
 pub struct Snapshot {
     /// For a deleted order, the stage before its deletion.
     pub stage: Stage,
@@ -333,7 +343,12 @@ pub trait ShopApi: Send + Sync {
     async fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<Timestamp>;
 
     /// One page of the orders modified after `since`, oldest change first. Pages start at 1.
-    async fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<Vec<String>>;
+    async fn changed_orders(
+        &self,
+        since: Timestamp,
+        page_size: i32,
+        page: u32,
+    ) -> ShopResult<Vec<String>>;
 
     /// The stage of each of these orders (at most 100). Deleted orders are left out.
     async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<(String, Stage)>>;
@@ -357,7 +372,8 @@ pub trait ShopApi: Send + Sync {
     async fn create_webhook(&self, topic: &str, target: WebhookTarget<'_>) -> ShopResult<()>;
 
     /// Makes a webhook active, and replaces its URL and secret if there is a `target`.
-    async fn activate_webhook(&self, id: &str, target: Option<WebhookTarget<'_>>) -> ShopResult<()>;
+    async fn activate_webhook(&self, id: &str, target: Option<WebhookTarget<'_>>)
+    -> ShopResult<()>;
 
     /// The numbers of the orders created on `day` or later, oldest first.
     async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>>;
@@ -374,7 +390,11 @@ pub trait ShopApi: Send + Sync {
     /// # Errors
     /// After [`ShopErrorKind::Overloaded`] and [`ShopErrorKind::BadResponse`] any of the deltas may
     /// have been applied. They must never be sent again.
-    async fn adjust_stock(&self, parent: Option<i64>, deltas: &[(i64, i64)]) -> ShopResult<Vec<Adjusted>>;
+    async fn adjust_stock(
+        &self,
+        parent: Option<i64>,
+        deltas: &[(i64, i64)],
+    ) -> ShopResult<Vec<Adjusted>>;
 }
 
 /// A webhook as it is configured in the shop.
@@ -419,8 +439,11 @@ impl ShopError {
     #[must_use]
     pub fn rate_limit_delay(&self, retries: u32) -> Option<Duration> {
         const MAX_DELAY: Duration = Duration::from_mins(10);
-        let ShopErrorKind::RateLimited(wanted) = self.kind else { return None };
-        let delay = Duration::from_secs(2_u64.saturating_pow(retries)).max(wanted.unwrap_or_default());
+        let ShopErrorKind::RateLimited(wanted) = self.kind else {
+            return None;
+        };
+        let delay =
+            Duration::from_secs(2_u64.saturating_pow(retries)).max(wanted.unwrap_or_default());
         (delay <= MAX_DELAY).then_some(delay)
     }
 }

@@ -56,15 +56,28 @@ impl Socket {
         allow_private: bool,
         deadline: Instant,
     ) -> Result<Option<Socket>, Failure> {
-        let addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await.into_iter().flatten().collect();
+        let addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port))
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
         if addresses.is_empty() {
-            return Err(Failure::Unreachable(format!("the hostname '{host}' cannot be resolved")));
+            return Err(Failure::Unreachable(format!(
+                "the hostname '{host}' cannot be resolved"
+            )));
         }
         if !allow_private && addresses.iter().any(|address| !is_public(address.ip())) {
             return Err(Failure::Unreachable(address::private_network_error(host)));
         }
-        let stream = connect_any(addresses).await.filter(|stream| configure(stream).is_ok());
-        Ok(stream.map(|stream| Socket { stream, deadline, written: 0, flushed: 0 }))
+        let stream = connect_any(addresses)
+            .await
+            .filter(|stream| configure(stream).is_ok());
+        Ok(stream.map(|stream| Socket {
+            stream,
+            deadline,
+            written: 0,
+            flushed: 0,
+        }))
     }
 
     /// The address of the server.
@@ -98,7 +111,11 @@ fn configure(stream: &TcpStream) -> io::Result<()> {
     // Limits the kernel's retransmissions while this process is frozen.
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(2 * KEEPALIVE))?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new()
+            .with_time(KEEPALIVE)
+            .with_interval(KEEPALIVE),
+    )?;
     socket.set_linger(Some(Duration::ZERO))?;
     stream.set_nodelay(true)
 }
@@ -109,7 +126,8 @@ fn configure(stream: &TcpStream) -> io::Result<()> {
 pub fn tls_config() -> Result<rustls::ClientConfig, rustls::Error> {
     static CONFIG: LazyLock<Result<rustls::ClientConfig, rustls::Error>> = LazyLock::new(|| {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+        let builder = rustls::ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?;
         Ok(builder.with_platform_verifier()?.with_no_client_auth())
     });
     let mut config = CONFIG.clone()?;
@@ -119,13 +137,21 @@ pub fn tls_config() -> Result<rustls::ClientConfig, rustls::Error> {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(cx, buffer)
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         if Instant::now() >= self.deadline {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
@@ -154,7 +180,10 @@ mod tests {
     async fn pair(deadline: Instant) -> (Socket, TcpStream) {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let client = Socket::connect("127.0.0.1", port, true, deadline).await.unwrap().unwrap();
+        let client = Socket::connect("127.0.0.1", port, true, deadline)
+            .await
+            .unwrap()
+            .unwrap();
         (client, listener.accept().await.unwrap().0)
     }
 
@@ -162,7 +191,10 @@ mod tests {
     async fn after_the_deadline_it_reads_but_does_not_write() {
         let (mut client, mut server) = pair(Instant::now()).await;
         server.write_u8(7).await.unwrap();
-        assert_eq!(client.write_u8(1).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(
+            client.write_u8(1).await.unwrap_err().kind(),
+            io::ErrorKind::TimedOut
+        );
         assert_eq!(client.read_u8().await.unwrap(), 7);
         client.shutdown().await.unwrap();
         drop(client);
@@ -173,6 +205,9 @@ mod tests {
     async fn an_abandoned_connection_is_reset() {
         let (client, mut server) = pair(Instant::now() + Duration::from_mins(1)).await;
         drop(client);
-        assert_eq!(server.read_u8().await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+        assert_eq!(
+            server.read_u8().await.unwrap_err().kind(),
+            io::ErrorKind::ConnectionReset
+        );
     }
 }

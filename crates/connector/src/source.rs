@@ -52,8 +52,12 @@ impl Source {
     /// The SKU and the id of a variant, as [`Source::of_goods`] has joined them.
     #[must_use]
     pub fn as_variant(&self) -> Option<(Option<&str>, &str)> {
-        let Source::Variant(name) = self else { return None };
-        let parts = name.strip_suffix(')').and_then(|name| name.rsplit_once(" ("));
+        let Source::Variant(name) = self else {
+            return None;
+        };
+        let parts = name
+            .strip_suffix(')')
+            .and_then(|name| name.rsplit_once(" ("));
         Some(parts.map_or((None, name.as_str()), |(sku, id)| (Some(sku), id)))
     }
 
@@ -64,7 +68,9 @@ impl Source {
         match kind {
             "sku" => Some(Source::Sku(name.to_owned())),
             "variant" => Some(Source::Variant(name.to_owned())),
-            "line" => LineKind::from_text(name).filter(|kind| *kind != LineKind::Product).map(Source::Line),
+            "line" => LineKind::from_text(name)
+                .filter(|kind| *kind != LineKind::Product)
+                .map(Source::Line),
             "tax" => parse_tax(name).ok().map(|_| Source::Tax(name.to_owned())),
             _ => None,
         }
@@ -108,16 +114,22 @@ impl fmt::Display for Source {
 /// Splits the name of a tax rate, such as `21`, `ES:21` or `EU:0`, into scope and rate.
 #[must_use]
 pub fn split_tax(name: &str) -> (Option<&str>, &str) {
-    name.split_once(':').map_or((None, name), |(scope, rate)| (Some(scope), rate))
+    name.split_once(':')
+        .map_or((None, name), |(scope, rate)| (Some(scope), rate))
 }
 
 /// Like `split_tax`, and validates both parts.
 pub(crate) fn parse_tax(name: &str) -> Result<(Option<&str>, Decimal), String> {
     let (scope, rate) = split_tax(name);
-    let rate = exact(rate).ok_or_else(|| format!("'{rate}' is not a rate in percent, such as 19 or 5.5"))?;
-    let is_valid = |scope: &str| is_country(scope) || (rate.is_zero() && [EU_SCOPE, EXPORT_SCOPE].contains(&scope));
+    let rate = exact(rate)
+        .ok_or_else(|| format!("'{rate}' is not a rate in percent, such as 19 or 5.5"))?;
+    let is_valid = |scope: &str| {
+        is_country(scope) || (rate.is_zero() && [EU_SCOPE, EXPORT_SCOPE].contains(&scope))
+    };
     if let Some(scope) = scope.filter(|scope| !is_valid(scope)) {
-        return Err(format!("'{scope}' is not a country code; expected a value such as ES:21=57 or EU:0=10"));
+        return Err(format!(
+            "'{scope}' is not a country code; expected a value such as ES:21=57 or EU:0=10"
+        ));
     }
     Ok((scope, rate))
 }
@@ -128,12 +140,32 @@ mod tests {
 
     #[test]
     fn sources_round_trip() {
-        for text in
-            ["sku:MUG-01", "sku:a:b c", "variant:A (web#1)", "line:gift_card", "tax:19", "tax:DE:5.5", "tax:EU:0"]
-        {
-            assert_eq!(Source::from_text(text).map(|source| source.to_string()).as_deref(), Some(text));
+        for text in [
+            "sku:MUG-01",
+            "sku:a:b c",
+            "variant:A (web#1)",
+            "line:gift_card",
+            "tax:19",
+            "tax:DE:5.5",
+            "tax:EU:0",
+        ] {
+            assert_eq!(
+                Source::from_text(text)
+                    .map(|source| source.to_string())
+                    .as_deref(),
+                Some(text)
+            );
         }
-        for text in ["", "sku:", "MUG-01", "line:product", "line:freight", "tax:high", "tax:XX:19", "unit:KGM"] {
+        for text in [
+            "",
+            "sku:",
+            "MUG-01",
+            "line:product",
+            "line:freight",
+            "tax:high",
+            "tax:XX:19",
+            "unit:KGM",
+        ] {
             assert_eq!(Source::from_text(text), None, "{text}");
         }
     }

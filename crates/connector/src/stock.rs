@@ -24,7 +24,10 @@ pub type Figures = BTreeMap<String, Figure>;
 
 /// Adds the figure of one product. A second product with the same code makes it ambiguous.
 pub fn add(figures: &mut Figures, sku: &str, figure: Figure) {
-    figures.entry(sku.to_owned()).and_modify(|known| *known = Figure::Ambiguous).or_insert(figure);
+    figures
+        .entry(sku.to_owned())
+        .and_modify(|known| *known = Figure::Ambiguous)
+        .or_insert(figure);
 }
 
 /// Identifies a product or a variation in its shop.

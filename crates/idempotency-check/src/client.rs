@@ -54,10 +54,15 @@ impl Header {
     fn parse(line: &str) -> Result<Self, Error> {
         match line.split_once(':') {
             Some((name, value)) if is_header_name(name) && !value.contains(['\r', '\n']) => {
-                Ok(Self { name: name.to_owned(), value: value.trim().to_owned() })
+                Ok(Self {
+                    name: name.to_owned(),
+                    value: value.trim().to_owned(),
+                })
             }
             // The line may hold a secret, so the message does not repeat it.
-            _ => Err(Error::Options("a header must have the form 'Name: value'".to_owned())),
+            _ => Err(Error::Options(
+                "a header must have the form 'Name: value'".to_owned(),
+            )),
         }
     }
 
@@ -67,11 +72,15 @@ impl Header {
 }
 
 fn is_header_name(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':')
+    !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_graphic() && byte != b':')
 }
 
 fn read_template(path: &Path) -> Result<String, Error> {
-    fs::read_to_string(path).map_err(|cause| Error::Options(format!("cannot read {}: {cause}", path.display())))
+    fs::read_to_string(path)
+        .map_err(|cause| Error::Options(format!("cannot read {}: {cause}", path.display())))
 }
 
 fn validate_urls(options: &Options) -> Result<(), Error> {
@@ -101,19 +110,42 @@ pub struct Client<'a> {
 impl<'a> Client<'a> {
     /// Validates the options. It sends nothing.
     pub fn new(options: &'a Options) -> Result<Self, Error> {
-        let headers: Vec<Header> = options.headers.iter().map(|line| Header::parse(line)).collect::<Result<_, _>>()?;
-        for name in [&options.key_header, "Content-Length", "Transfer-Encoding", "Connection"] {
+        let headers: Vec<Header> = options
+            .headers
+            .iter()
+            .map(|line| Header::parse(line))
+            .collect::<Result<_, _>>()?;
+        for name in [
+            &options.key_header,
+            "Content-Length",
+            "Transfer-Encoding",
+            "Connection",
+        ] {
             if headers.iter().any(|header| header.is(name)) {
-                return Err(Error::Options(format!("remove the header {name}: the checker controls it")));
+                return Err(Error::Options(format!(
+                    "remove the header {name}: the checker controls it"
+                )));
             }
         }
-        let other_auth = options.other_auth.as_deref().map(Header::parse).transpose()?;
+        let other_auth = options
+            .other_auth
+            .as_deref()
+            .map(Header::parse)
+            .transpose()?;
         if let Some(other) = &other_auth {
             if !other.is(&options.auth_header) {
-                return Err(Error::Options(format!("--other-auth needs --auth-header {}", other.name)));
+                return Err(Error::Options(format!(
+                    "--other-auth needs --auth-header {}",
+                    other.name
+                )));
             }
-            if headers.iter().any(|own| own.is(&other.name) && own.value == other.value) {
-                return Err(Error::Options("--other-auth must differ from the credential in -H".to_owned()));
+            if headers
+                .iter()
+                .any(|own| own.is(&other.name) && own.value == other.value)
+            {
+                return Err(Error::Options(
+                    "--other-auth must differ from the credential in -H".to_owned(),
+                ));
             }
         }
         validate_urls(options)?;
@@ -122,23 +154,35 @@ impl<'a> Client<'a> {
             options,
             endpoint: resolve(&options.url)?,
             second_instance: options.second_instance.as_ref().map(resolve).transpose()?,
-            other_endpoints: options.other_urls.iter().map(resolve).collect::<Result<_, _>>()?,
+            other_endpoints: options
+                .other_urls
+                .iter()
+                .map(resolve)
+                .collect::<Result<_, _>>()?,
             headers,
             other_auth,
             template: read_template(&options.body)?,
-            other_template: options.other_body.as_deref().map(read_template).transpose()?,
+            other_template: options
+                .other_body
+                .as_deref()
+                .map(read_template)
+                .transpose()?,
             // A random start keeps the payloads of two runs apart.
             next_number: AtomicU32::new(100_000 + Uuid::new_v4().as_fields().0 % 800_000),
         })
     }
 
     pub fn has_credential(&self) -> bool {
-        self.headers.iter().any(|header| header.is(&self.options.auth_header))
+        self.headers
+            .iter()
+            .any(|header| header.is(&self.options.auth_header))
     }
 
     /// Whether `--second-instance` is the URL under test, perhaps by another hostname.
     pub fn instances_coincide(&self) -> bool {
-        self.second_instance.as_ref().is_some_and(|second| second.coincides_with(&self.endpoint))
+        self.second_instance
+            .as_ref()
+            .is_some_and(|second| second.coincides_with(&self.endpoint))
     }
 
     pub fn payloads_differ(&self) -> bool {
@@ -167,7 +211,10 @@ impl<'a> Client<'a> {
     pub fn endpoint(&self, request: &Request) -> &Endpoint {
         match request.target {
             Target::Main => &self.endpoint,
-            Target::SecondInstance => self.second_instance.as_ref().expect("the rule has checked for the option"),
+            Target::SecondInstance => self
+                .second_instance
+                .as_ref()
+                .expect("the rule has checked for the option"),
             Target::Other(index) => &self.other_endpoints[index],
         }
     }
@@ -175,10 +222,20 @@ impl<'a> Client<'a> {
     /// The request as it goes over the wire.
     pub fn encode(&self, request: &Request) -> Vec<u8> {
         let endpoint = self.endpoint(request);
-        let mut lines = vec![format!("{} {} HTTP/1.1", self.options.method, endpoint.target())];
+        let mut lines = vec![format!(
+            "{} {} HTTP/1.1",
+            self.options.method,
+            endpoint.target()
+        )];
         let defaults = [
-            ("Host", &endpoint.url[Position::BeforeHost..Position::AfterPort]),
-            ("User-Agent", concat!("idempotency-check/", env!("CARGO_PKG_VERSION"))),
+            (
+                "Host",
+                &endpoint.url[Position::BeforeHost..Position::AfterPort],
+            ),
+            (
+                "User-Agent",
+                concat!("idempotency-check/", env!("CARGO_PKG_VERSION")),
+            ),
             ("Accept", "*/*"),
             ("Content-Type", "application/json"),
             ("Content-Length", &request.body.len().to_string()),
@@ -188,15 +245,25 @@ impl<'a> Client<'a> {
                 lines.push(format!("{name}: {value}"));
             }
         }
-        let is_sent = |header: &&Header| request.credential == Credential::Own || !header.is(&self.options.auth_header);
-        let other_auth = self.other_auth.as_ref().filter(|_| request.credential == Credential::Other);
+        let is_sent = |header: &&Header| {
+            request.credential == Credential::Own || !header.is(&self.options.auth_header)
+        };
+        let other_auth = self
+            .other_auth
+            .as_ref()
+            .filter(|_| request.credential == Credential::Other);
         for header in self.headers.iter().filter(is_sent).chain(other_auth) {
             lines.push(format!("{}: {}", header.name, header.value));
         }
         if let Some(key) = &request.key {
             lines.push(format!("{}: {key}", self.options.key_header));
         }
-        format!("{}\r\nConnection: close\r\n\r\n{}", lines.join("\r\n"), request.body).into_bytes()
+        format!(
+            "{}\r\nConnection: close\r\n\r\n{}",
+            lines.join("\r\n"),
+            request.body
+        )
+        .into_bytes()
     }
 
     /// Connects and sends all but the last `held_back` bytes of the request.

@@ -40,13 +40,20 @@ pub fn shell(command: String, timeout: Duration) -> Hook<'static> {
         while Instant::now() < deadline {
             match child.try_wait()? {
                 Some(status) if status.success() => return read(stdout),
-                Some(status) => return Err(io::Error::other(format!("{status}\n{}", read(stderr)?.trim_end()))),
+                Some(status) => {
+                    return Err(io::Error::other(format!(
+                        "{status}\n{}",
+                        read(stderr)?.trim_end()
+                    )));
+                }
                 None => pause(Duration::from_millis(5)),
             }
         }
         child.kill()?;
         child.wait()?;
-        Err(io::Error::other(format!("still running after {timeout:?}. Start a server in the background, with &")))
+        Err(io::Error::other(format!(
+            "still running after {timeout:?}. Start a server in the background, with &"
+        )))
     })
 }
 

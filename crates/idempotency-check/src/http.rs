@@ -31,18 +31,38 @@ impl Endpoint {
     /// Resolves the hostname once, so that the addresses checked here are the ones used later.
     pub fn resolve(url: &Url, options: &Options) -> Result<Self, Error> {
         if !url.username().is_empty() || url.password().is_some() {
-            return Err(Error::Options("pass the credential with -H, not in the URL".to_owned()));
+            return Err(Error::Options(
+                "pass the credential with -H, not in the URL".to_owned(),
+            ));
         }
         let tls = match url.scheme() {
             "http" => None,
-            "https" => Some(tls_config(options).map_err(|cause| Error::Options(format!("TLS: {cause}")))?),
-            _ => return Err(Error::Options(format!("{url} must begin with http:// or https://"))),
+            "https" => {
+                Some(tls_config(options).map_err(|cause| Error::Options(format!("TLS: {cause}")))?)
+            }
+            _ => {
+                return Err(Error::Options(format!(
+                    "{url} must begin with http:// or https://"
+                )));
+            }
         };
         let addresses = url.socket_addrs(|| None);
-        if !options.allow_remote && !addresses.iter().flatten().all(|address| address.ip().is_loopback()) {
-            return Err(Error::Remote(url[Position::BeforeHost..Position::AfterHost].to_owned()));
+        if !options.allow_remote
+            && !addresses
+                .iter()
+                .flatten()
+                .all(|address| address.ip().is_loopback())
+        {
+            return Err(Error::Remote(
+                url[Position::BeforeHost..Position::AfterHost].to_owned(),
+            ));
         }
-        Ok(Self { url: url.clone(), addresses, tls, timeout: options.timeout })
+        Ok(Self {
+            url: url.clone(),
+            addresses,
+            tls,
+            timeout: options.timeout,
+        })
     }
 
     /// The path and query.
@@ -52,13 +72,18 @@ impl Endpoint {
 
     /// Whether both have the same path and an address in common.
     pub fn coincides_with(&self, other: &Self) -> bool {
-        let (Ok(ours), Ok(theirs)) = (&self.addresses, &other.addresses) else { return false };
+        let (Ok(ours), Ok(theirs)) = (&self.addresses, &other.addresses) else {
+            return false;
+        };
         self.url.path() == other.url.path() && ours.iter().any(|address| theirs.contains(address))
     }
 
     /// Connects to the first address that accepts.
     pub fn connect(&self) -> io::Result<Connection> {
-        let addresses = self.addresses.as_ref().map_err(|cause| io::Error::other(cause.to_string()))?;
+        let addresses = self
+            .addresses
+            .as_ref()
+            .map_err(|cause| io::Error::other(cause.to_string()))?;
         let mut socket = Err(io::ErrorKind::AddrNotAvailable.into());
         for address in addresses {
             socket = socket.or_else(|_| TcpStream::connect_timeout(address, self.timeout));
@@ -70,9 +95,11 @@ impl Endpoint {
         let stream: Box<dyn Stream> = match &self.tls {
             None => Box::new(socket.try_clone()?),
             Some(config) => {
-                let host = self.url[Position::BeforeHost..Position::AfterHost].trim_matches(['[', ']']);
+                let host =
+                    self.url[Position::BeforeHost..Position::AfterHost].trim_matches(['[', ']']);
                 let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-                let tls = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
+                let tls =
+                    ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
                 Box::new(StreamOwned::new(tls, socket.try_clone()?))
             }
         };
@@ -83,8 +110,15 @@ impl Endpoint {
 /// The error for a request to `url` that got no response.
 pub fn unreachable(url: &Url, cause: &io::Error) -> Error {
     // A socket timeout reads "Resource temporarily unavailable" on Unix.
-    let cause = if cause.kind() == io::ErrorKind::WouldBlock { "timed out".to_owned() } else { cause.to_string() };
-    Error::Unreachable { url: without_query(url), cause }
+    let cause = if cause.kind() == io::ErrorKind::WouldBlock {
+        "timed out".to_owned()
+    } else {
+        cause.to_string()
+    };
+    Error::Unreachable {
+        url: without_query(url),
+        cause,
+    }
 }
 
 /// The URL as it is printed. Its query may hold an API key.
@@ -101,9 +135,15 @@ fn tls_config(options: &Options) -> Result<Arc<ClientConfig>, Box<dyn std::error
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier::new_with_extra_roots(extra_roots, Arc::clone(&provider))?;
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     // rustls calls every external verifier dangerous. This one is the operating system's.
-    Ok(Arc::new(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth()))
+    Ok(Arc::new(
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_no_client_auth(),
+    ))
 }
 
 trait Stream: Read + Write {}
@@ -143,7 +183,10 @@ impl Connection {
         if response.header("Transfer-Encoding").is_some() {
             response.body = read_chunks(&mut reader)?;
         } else if let Some(length) = response.header("Content-Length") {
-            response.body = read_exactly(&mut reader, length.parse().map_err(|_| invalid("Content-Length"))?)?;
+            response.body = read_exactly(
+                &mut reader,
+                length.parse().map_err(|_| invalid("Content-Length"))?,
+            )?;
         } else if let Err(error) = reader.read_to_end(&mut response.body) {
             // Many servers close a TLS connection without `close_notify`.
             if error.kind() != io::ErrorKind::UnexpectedEof {
@@ -163,7 +206,10 @@ pub struct Response {
 
 impl Response {
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+        self.headers
+            .iter()
+            .find(|(own, _)| own.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
     }
 
     pub fn is_success(&self) -> bool {
@@ -182,8 +228,10 @@ impl Response {
 
 /// The beginning of `text`, on one line and without terminal escape codes.
 pub fn excerpt(text: &str) -> String {
-    let words: Vec<&str> =
-        text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|w| !w.is_empty()).collect();
+    let words: Vec<&str> = text
+        .split(|c: char| c.is_whitespace() || c.is_control())
+        .filter(|w| !w.is_empty())
+        .collect();
     let line = words.join(" ");
     match line.char_indices().nth(EXCERPT_CHARS) {
         Some((end, _)) => format!("{}…", &line[..end]),
@@ -197,11 +245,19 @@ fn read_head(reader: &mut impl BufRead) -> io::Result<Response> {
         head.extend(read_line(reader)?);
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut parsed = httparse::Response::new(&mut headers);
-        if parsed.parse(&head).map_err(|_| invalid("response head"))?.is_complete() {
+        if parsed
+            .parse(&head)
+            .map_err(|_| invalid("response head"))?
+            .is_complete()
+        {
             let text = |value| String::from_utf8_lossy(value).into_owned();
             return Ok(Response {
                 status: parsed.code.expect("a complete head has a status code"),
-                headers: parsed.headers.iter().map(|header| (header.name.to_owned(), text(header.value))).collect(),
+                headers: parsed
+                    .headers
+                    .iter()
+                    .map(|header| (header.name.to_owned(), text(header.value)))
+                    .collect(),
                 body: Vec::new(),
             });
         }
@@ -223,17 +279,28 @@ fn read_chunks(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
 fn read_line(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     reader.read_until(b'\n', &mut line)?;
-    if line.ends_with(b"\n") { Ok(line) } else { Err(incomplete()) }
+    if line.ends_with(b"\n") {
+        Ok(line)
+    } else {
+        Err(incomplete())
+    }
 }
 
 fn read_exactly(reader: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = reader.take(length).read_to_end(&mut bytes)?;
-    if read as u64 == length { Ok(bytes) } else { Err(incomplete()) }
+    if read as u64 == length {
+        Ok(bytes)
+    } else {
+        Err(incomplete())
+    }
 }
 
 fn incomplete() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "the connection ended before the response was complete")
+    io::Error::new(
+        io::ErrorKind::UnexpectedEof,
+        "the connection ended before the response was complete",
+    )
 }
 
 fn invalid(part: &str) -> io::Error {

@@ -27,7 +27,9 @@ pub enum Error {
     #[error("{0}")]
     Options(String),
     /// The URL is not on this machine, and `--allow-remote` is missing.
-    #[error("{0} is not a loopback address. The checker makes real writes: pass --allow-remote for a test system")]
+    #[error(
+        "{0} is not a loopback address. The checker makes real writes: pass --allow-remote for a test system"
+    )]
     Remote(String),
     /// The API sent no complete HTTP response.
     #[error("no response from {url}: {cause}")]
@@ -38,7 +40,9 @@ pub enum Error {
         cause: String,
     },
     /// The API did not accept a request that should be valid.
-    #[error("the API rejected a valid request with {status}. Check the URL, the body and the headers. It said: {body}")]
+    #[error(
+        "the API rejected a valid request with {status}. Check the URL, the body and the headers. It said: {body}"
+    )]
     Rejected {
         /// The status code of the response.
         status: u16,
@@ -61,22 +65,37 @@ pub enum Error {
 /// # Errors
 /// Anything that prevents every verdict, such as an unreachable URL or a rejected body. An error
 /// after the control costs only its rule, which gets [`Verdict::Error`].
-pub fn check(options: &Options, hooks: &Hooks<'_>, progress: impl Fn(usize, usize, &str)) -> Result<Report, Error> {
+pub fn check(
+    options: &Options,
+    hooks: &Hooks<'_>,
+    progress: impl Fn(usize, usize, &str),
+) -> Result<Report, Error> {
     let ids: Vec<_> = RULES.iter().map(|rule| rule.id).collect();
     if let Some(unknown) = options.only.iter().find(|id| !ids.contains(&id.as_str())) {
-        return Err(Error::Options(format!("--only: there is no rule '{unknown}'. The rules are {}", ids.join(", "))));
+        return Err(Error::Options(format!(
+            "--only: there is no rule '{unknown}'. The rules are {}",
+            ids.join(", ")
+        )));
     }
     let mut session = Session::new(options, hooks)?;
-    let is_selected = |id: &str| id == CONTROL || options.only.is_empty() || options.only.iter().any(|only| only == id);
+    let is_selected = |id: &str| {
+        id == CONTROL || options.only.is_empty() || options.only.iter().any(|only| only == id)
+    };
     let rules: Vec<_> = RULES.iter().filter(|rule| is_selected(rule.id)).collect();
 
     let mut findings: Vec<Finding> = Vec::new();
     for rule in &rules {
         progress(findings.len(), rules.len(), rule.id);
-        let result = if findings.first().is_some_and(|control| control.verdict != Verdict::Passed) {
+        let result = if findings
+            .first()
+            .is_some_and(|control| control.verdict != Verdict::Passed)
+        {
             Err(Interrupt::NotTested("the control failed".to_owned()))
         } else {
-            session.reset_effects().map_err(Interrupt::Error).and_then(|()| (rule.test)(&mut session))
+            session
+                .reset_effects()
+                .map_err(Interrupt::Error)
+                .and_then(|()| (rule.test)(&mut session))
         };
         let (verdict, detail) = match result {
             Ok(detail) => (Verdict::Passed, detail),
@@ -97,5 +116,9 @@ pub fn check(options: &Options, hooks: &Hooks<'_>, progress: impl Fn(usize, usiz
             evidence: session.take_evidence(),
         });
     }
-    Ok(Report { url: http::without_query(&options.url), effects_counted: hooks.count.is_some(), findings })
+    Ok(Report {
+        url: http::without_query(&options.url),
+        effects_counted: hooks.count.is_some(),
+        findings,
+    })
 }

@@ -63,7 +63,11 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> Result<ExitCode, Box<dyn std::error::Error>> {
-    let hook = |command: &Option<String>| command.clone().map(|command| shell(command, cli.options.timeout));
+    let hook = |command: &Option<String>| {
+        command
+            .clone()
+            .map(|command| shell(command, cli.options.timeout))
+    };
     let hooks = Hooks {
         count: hook(&cli.count),
         restart: hook(&cli.restart),
@@ -72,8 +76,9 @@ fn run(cli: &Cli) -> Result<ExitCode, Box<dyn std::error::Error>> {
     };
 
     // The bar draws on standard error, and only if that is a terminal.
-    let bar =
-        ProgressBar::no_length().with_style(ProgressStyle::with_template("{bar:25} {pos}/{len} {elapsed} {msg}")?);
+    let bar = ProgressBar::no_length().with_style(ProgressStyle::with_template(
+        "{bar:25} {pos}/{len} {elapsed} {msg}",
+    )?);
     bar.enable_steady_tick(Duration::from_millis(200));
     let report = check(&cli.options, &hooks, |finished, total, rule| {
         bar.set_length(total as u64);

@@ -6,7 +6,8 @@ use std::time::Duration;
 use url::Url;
 
 /// clap turns `{n}` into a line break and has no escape, so an invisible style code splits it.
-const BODY_HELP: &str = "A valid request body. Each {{n\x1b[0m}} in it becomes a number, to make payloads differ";
+const BODY_HELP: &str =
+    "A valid request body. Each {{n\x1b[0m}} in it becomes a number, to make payloads differ";
 
 /// Describes the API under test.
 #[derive(clap::Parser)]

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-#[expect(clippy::disallowed_methods, reason = "a black box offers no condition to wait on")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a black box offers no condition to wait on"
+)]
 pub fn pause(duration: Duration) {
     std::thread::sleep(duration);
 }

@@ -113,15 +113,24 @@ impl Report {
     /// Whether every safety rule that `--strict` demands has passed.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        let mut safety = self.findings.iter().filter(|finding| finding.group == Group::Safety);
+        let mut safety = self
+            .findings
+            .iter()
+            .filter(|finding| finding.group == Group::Safety);
         safety.all(|finding| finding.verdict == Verdict::Passed || finding.optional)
     }
 
     /// The ids of the safety rules with this verdict.
     #[must_use]
     pub fn safety_rules(&self, verdict: Verdict) -> Vec<&'static str> {
-        let safety = self.findings.iter().filter(|finding| finding.group == Group::Safety);
-        safety.filter(|finding| finding.verdict == verdict).map(|finding| finding.id).collect()
+        let safety = self
+            .findings
+            .iter()
+            .filter(|finding| finding.group == Group::Safety);
+        safety
+            .filter(|finding| finding.verdict == verdict)
+            .map(|finding| finding.id)
+            .collect()
     }
 }
 
@@ -141,11 +150,17 @@ impl fmt::Display for Report {
             writeln!(f)?;
         }
         if !self.effects_counted {
-            writeln!(f, "Effects were inferred from responses. Pass --count to count them, or --id if replays vary.")?;
+            writeln!(
+                f,
+                "Effects were inferred from responses. Pass --count to count them, or --id if replays vary."
+            )?;
         }
-        let [passed, failed, not_tested] =
-            [Verdict::Passed, Verdict::Failed, Verdict::NotTested].map(|verdict| self.safety_rules(verdict).len());
-        write!(f, "Safety rules: {passed} passed, {failed} failed, {not_tested} not tested")?;
+        let [passed, failed, not_tested] = [Verdict::Passed, Verdict::Failed, Verdict::NotTested]
+            .map(|verdict| self.safety_rules(verdict).len());
+        write!(
+            f,
+            "Safety rules: {passed} passed, {failed} failed, {not_tested} not tested"
+        )?;
         match self.safety_rules(Verdict::Error).len() {
             0 => writeln!(f, "."),
             errors => writeln!(f, ", {errors} with an error."),
@@ -163,7 +178,11 @@ impl fmt::Display for Finding {
             Verdict::NotTested => "not tested",
             Verdict::Error => "ERROR",
         };
-        writeln!(f, "  {verdict:<11} {:<20} {} ({})", self.id, self.rule, self.detail)?;
+        writeln!(
+            f,
+            "  {verdict:<11} {:<20} {} ({})",
+            self.id, self.rule, self.detail
+        )?;
         if self.verdict == Verdict::Failed || f.alternate() {
             writeln!(f, "{:14}Harm: {}", "", self.harm)?;
         }
@@ -172,9 +191,15 @@ impl fmt::Display for Finding {
             writeln!(f, "{:14}Guide: {GUIDE}", "")?;
         }
         if f.alternate() || (is_unsafe && self.evidence.len() <= SHORT_EVIDENCE) {
-            self.evidence.iter().try_for_each(|exchange| exchange.fmt(f))?;
+            self.evidence
+                .iter()
+                .try_for_each(|exchange| exchange.fmt(f))?;
         } else if is_unsafe {
-            writeln!(f, "{:14}To see the requests: --verbose --only {}", "", self.id)?;
+            writeln!(
+                f,
+                "{:14}To see the requests: --verbose --only {}",
+                "", self.id
+            )?;
         }
         Ok(())
     }
@@ -182,9 +207,17 @@ impl fmt::Display for Finding {
 
 impl fmt::Display for Exchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let times = if self.times > 1 { format!(", {} times", self.times) } else { String::new() };
+        let times = if self.times > 1 {
+            format!(", {} times", self.times)
+        } else {
+            String::new()
+        };
         let key = self.key.as_deref().unwrap_or("none");
-        writeln!(f, "{:14}> {}{times}: {}, key {key}, {}", "", self.step, self.request, self.payload)?;
+        writeln!(
+            f,
+            "{:14}> {}{times}: {}, key {key}, {}",
+            "", self.step, self.request, self.payload
+        )?;
         match self.status.zip(self.response.as_ref()) {
             Some((status, body)) => writeln!(f, "{:14}< {status} {body}", ""),
             None => writeln!(f, "{:14}< no response", ""),

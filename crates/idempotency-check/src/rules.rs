@@ -48,7 +48,9 @@ pub const RULES: &[Rule] = &[
         group: Group::Safety,
         title: "A retry gets the first result",
         harm: "A client that lost the response never learns the result, and tries again with a new key.",
-        likely_cause: Some("The response is not stored with its key, or equal requests get different fingerprints."),
+        likely_cause: Some(
+            "The response is not stored with its key, or equal requests get different fingerprints.",
+        ),
         test: retries::replay_result,
     },
     Rule {
@@ -82,7 +84,9 @@ pub const RULES: &[Rule] = &[
         group: Group::Safety,
         title: "Of concurrent requests with different payloads one wins",
         harm: "Two different requests are both acknowledged under one key.",
-        likely_cause: Some("The claim is not atomic, or a request that waited skips the fingerprint."),
+        likely_cause: Some(
+            "The claim is not atomic, or a request that waited skips the fingerprint.",
+        ),
         test: retries::concurrent_payloads,
     },
     Rule {
@@ -90,7 +94,9 @@ pub const RULES: &[Rule] = &[
         group: Group::Safety,
         title: "A disconnect after the request leaves one effect and a usable key",
         harm: "A client that times out can never finish its request, or executes it twice.",
-        likely_cause: Some("Middleware stores the response after the handler, and a disconnect cancels it."),
+        likely_cause: Some(
+            "Middleware stores the response after the handler, and a disconnect cancels it.",
+        ),
         test: faults::disconnect,
     },
     Rule {
@@ -146,7 +152,9 @@ pub const RULES: &[Rule] = &[
         group: Group::Safety,
         title: "After a 5xx a retry succeeds",
         harm: "A short outage fails a request for good, and a new key risks a duplicate.",
-        likely_cause: Some("A 5xx is stored, or an error does not roll back the claim and the effect."),
+        likely_cause: Some(
+            "A 5xx is stored, or an error does not roll back the claim and the effect.",
+        ),
         test: faults::server_error,
     },
     Rule {

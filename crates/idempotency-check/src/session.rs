@@ -87,49 +87,79 @@ impl<'a> Session<'a> {
     /// Sends a request, and waits out a rate limit so that it cannot decide a rule.
     pub fn send(&mut self, step: &'static str, request: &Request) -> Result<Response, Error> {
         let deadline = Instant::now() + self.options.timeout;
-        let is_limited = |result: &io::Result<Response>| result.as_ref().is_ok_and(|response| response.status == 429);
+        let is_limited = |result: &io::Result<Response>| {
+            result.as_ref().is_ok_and(|response| response.status == 429)
+        };
         let response = self.send_while(step, request, deadline, is_limited)?;
-        if response.status == 429 { Err(self.rejected(&response)) } else { Ok(response) }
+        if response.status == 429 {
+            Err(self.rejected(&response))
+        } else {
+            Ok(response)
+        }
     }
 
     /// Sends a request that the API has no reason to reject.
     pub fn create(&mut self, request: &Request) -> Result<Response, Error> {
         let response = self.send("first request", request)?;
-        if response.is_success() { Ok(response) } else { Err(self.rejected(&response)) }
+        if response.is_success() {
+            Ok(response)
+        } else {
+            Err(self.rejected(&response))
+        }
     }
 
     /// Waits until the API accepts a new key again. That makes one effect.
     pub fn await_recovery(&mut self) -> Result<(), Error> {
         let deadline = Instant::now() + self.options.timeout;
-        let response = self.send_while("new key", &self.client.new_request(), deadline, is_unsettled)?;
-        if response.is_success() { Ok(()) } else { Err(self.rejected(&response)) }
+        let response = self.send_while(
+            "new key",
+            &self.client.new_request(),
+            deadline,
+            is_unsettled,
+        )?;
+        if response.is_success() {
+            Ok(())
+        } else {
+            Err(self.rejected(&response))
+        }
     }
 
     /// Retries a request as a client would, until its response is final or `deadline` has passed.
     pub fn retry(&mut self, request: &Request, deadline: Instant) -> Result<Response, Error> {
         let already_done = self.options.already_done;
         self.send_while("retry", request, deadline, |result| {
-            is_unsettled(result) && !result.as_ref().is_ok_and(|response| Some(response.status) == already_done)
+            is_unsettled(result)
+                && !result
+                    .as_ref()
+                    .is_ok_and(|response| Some(response.status) == already_done)
         })
     }
 
     /// Fails unless retries complete all requests within `--lock-timeout`. `effects` is how many
     /// the rule should have made by then.
-    pub fn retry_until_done(&mut self, requests: &[Request], effects: usize) -> Result<(), Interrupt> {
+    pub fn retry_until_done(
+        &mut self,
+        requests: &[Request],
+        effects: usize,
+    ) -> Result<(), Interrupt> {
         if !self.profile.replays_succeed {
             return not_tested("replays get no 2xx, so a completed key looks like a locked one");
         }
         let deadline = Instant::now() + self.options.lock_timeout;
         loop {
             let responses = self.retry_each(requests, deadline)?;
-            if !responses.iter().any(|response| self.is_already_done(response)) {
+            if !responses
+                .iter()
+                .any(|response| self.is_already_done(response))
+            {
                 return Ok(());
             }
             // A locked key may get the same status as a completed one. Only the count tells.
             if self.hooks.count.is_none() {
                 return not_tested("needs --count to verify an 'already done'");
             }
-            let all_arrived = usize::try_from(self.effects()?).is_ok_and(|counted| counted >= effects);
+            let all_arrived =
+                usize::try_from(self.effects()?).is_ok_and(|counted| counted >= effects);
             if all_arrived || Instant::now() >= deadline {
                 return self.expect_effects(effects);
             }
@@ -137,18 +167,29 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn retry_each(&mut self, requests: &[Request], deadline: Instant) -> Result<Vec<Response>, Interrupt> {
+    fn retry_each(
+        &mut self,
+        requests: &[Request],
+        deadline: Instant,
+    ) -> Result<Vec<Response>, Interrupt> {
         let responses = requests.iter().map(|request| self.retry(request, deadline));
         let responses = responses.collect::<Result<Vec<_>, _>>()?;
-        let unsuccessful: Vec<_> = responses.iter().filter(|response| !self.is_done(response)).collect();
+        let unsuccessful: Vec<_> = responses
+            .iter()
+            .filter(|response| !self.is_done(response))
+            .collect();
         let share = format!("{} of {}", unsuccessful.len(), requests.len());
         let limit = self.options.lock_timeout;
         match unsuccessful.first() {
             None => Ok(responses),
-            Some(response) if response.is_temporary() => {
-                failed(format!("{share} keys stayed locked: still {} after {limit:?}", response.status))
-            }
-            Some(response) => failed(format!("{share} retries were rejected with {}", response.status)),
+            Some(response) if response.is_temporary() => failed(format!(
+                "{share} keys stayed locked: still {} after {limit:?}",
+                response.status
+            )),
+            Some(response) => failed(format!(
+                "{share} retries were rejected with {}",
+                response.status
+            )),
         }
     }
 
@@ -187,7 +228,9 @@ impl<'a> Session<'a> {
 
     /// Connects and sends all but the last `held_back` bytes of the request.
     pub fn start(&self, request: &Request, held_back: usize) -> Result<Connection, Error> {
-        self.client.start(request, held_back).map_err(|cause| self.unreachable(request, &cause))
+        self.client
+            .start(request, held_back)
+            .map_err(|cause| self.unreachable(request, &cause))
     }
 
     /// Makes the requests arrive together: it sends all but the last byte of each, and then the
@@ -195,7 +238,11 @@ impl<'a> Session<'a> {
     pub fn burst(&mut self, requests: &[Request]) -> Result<Vec<Response>, Error> {
         let mut pending = Vec::new();
         for request in requests {
-            let last_byte = self.client.encode(request).pop().expect("a request is not empty");
+            let last_byte = self
+                .client
+                .encode(request)
+                .pop()
+                .expect("a request is not empty");
             pending.push((self.start(request, 1)?, last_byte));
         }
         for (connection, last_byte) in &mut pending {
@@ -213,8 +260,9 @@ impl<'a> Session<'a> {
 
     /// Adds a request to the evidence.
     pub fn record(&mut self, step: &'static str, request: &Request, response: Option<&Response>) {
-        if let Some(result) =
-            response.filter(|response| self.has_result(response)).map(|response| self.result(response))
+        if let Some(result) = response
+            .filter(|response| self.has_result(response))
+            .map(|response| self.result(response))
             && !self.results.contains(&result)
         {
             self.results.push(result);
@@ -255,7 +303,11 @@ impl<'a> Session<'a> {
     pub fn effects(&self) -> Result<i64, Error> {
         Ok(match self.count()?.zip(self.baseline) {
             Some((now, baseline)) => now - baseline,
-            None => self.results.len().try_into().expect("a rule sends few requests"),
+            None => self
+                .results
+                .len()
+                .try_into()
+                .expect("a rule sends few requests"),
         })
     }
 
@@ -267,15 +319,22 @@ impl<'a> Session<'a> {
         } else if self.hooks.count.is_some() {
             failed(format!("effects: {effects}, expected {expected}"))
         } else {
-            failed(format!("distinct 2xx responses: {effects}, expected {expected}"))
+            failed(format!(
+                "distinct 2xx responses: {effects}, expected {expected}"
+            ))
         }
     }
 
     fn count(&self) -> Result<Option<i64>, Error> {
-        let Some(hook) = &self.hooks.count else { return Ok(None) };
+        let Some(hook) = &self.hooks.count else {
+            return Ok(None);
+        };
         let output = run_hook("--count", hook)?;
         let cause = || format!("expected one integer, got '{}'", http::excerpt(&output));
-        output.trim().parse().map(Some).map_err(|_| Error::Hook { option: "--count", cause: cause() })
+        output.trim().parse().map(Some).map_err(|_| Error::Hook {
+            option: "--count",
+            cause: cause(),
+        })
     }
 
     /// A body as it may be printed. Every body in a report or an error passes through here.
@@ -288,18 +347,28 @@ impl<'a> Session<'a> {
     }
 
     pub fn rejected(&self, response: &Response) -> Error {
-        Error::Rejected { status: response.status, body: self.excerpt(&response.body) }
+        Error::Rejected {
+            status: response.status,
+            body: self.excerpt(&response.body),
+        }
     }
 
     /// Sends a request with a new key, to show that the URL or credential in `option` works.
     pub fn probe(&mut self, option: &'static str, request: &Request) -> Result<Response, Error> {
         let response = self.send("new key", request)?;
-        if response.is_success() { Ok(response) } else { Err(self.option_rejected(option, &response)) }
+        if response.is_success() {
+            Ok(response)
+        } else {
+            Err(self.option_rejected(option, &response))
+        }
     }
 
     pub fn option_rejected(&self, option: &str, response: &Response) -> Error {
         let body = self.excerpt(&response.body);
-        Error::Options(format!("{option} was rejected with {}: {body}", response.status))
+        Error::Options(format!(
+            "{option} was rejected with {}: {body}",
+            response.status
+        ))
     }
 
     fn unreachable(&self, request: &Request, cause: &io::Error) -> Error {
@@ -308,7 +377,10 @@ impl<'a> Session<'a> {
 }
 
 pub fn run_hook(option: &'static str, hook: &Hook<'_>) -> Result<String, Error> {
-    hook().map_err(|cause| Error::Hook { option, cause: cause.to_string() })
+    hook().map_err(|cause| Error::Hook {
+        option,
+        cause: cause.to_string(),
+    })
 }
 
 fn is_unsettled(result: &io::Result<Response>) -> bool {

@@ -21,8 +21,8 @@ pub use decimal::{DecimalRule, Sign};
 pub use declare::{Body, CrossFieldRules};
 pub use field::Field;
 pub use rule::{
-    CountryCode, CurrencyCode, FreeForm, Instant, List, PositiveDecimal, Rule, SignedDecimal, Text, UnitCode,
-    UnsignedDecimal,
+    CountryCode, CurrencyCode, FreeForm, Instant, List, PositiveDecimal, Rule, SignedDecimal, Text,
+    UnitCode, UnsignedDecimal,
 };
 pub use validate::valid;
 pub use violation::{Violation, Violations, code};
@@ -136,7 +136,10 @@ impl FieldSchema {
     #[must_use]
     pub fn load<T: Field>(&self, object: Option<&Json>) -> Option<T> {
         let fields = object.map_or(Some(&[][..]), Json::as_object)?;
-        let stored = fields.iter().find(|(name, value)| name == self.name && !value.is_null()).map(|(_, value)| value);
+        let stored = fields
+            .iter()
+            .find(|(name, value)| name == self.name && !value.is_null())
+            .map(|(_, value)| value);
         match (stored, self.presence) {
             (None, Presence::Default(text)) => T::load(Some(&self.kind.default_value(text))),
             _ => T::load(stored),
@@ -149,7 +152,9 @@ impl FieldSchema {
         match (&self.kind, value) {
             (_, Json::Null) => true,
             (Kind::List { min: 0, .. }, Json::Array(elements)) if elements.is_empty() => true,
-            (kind, value) => matches!(self.presence, Presence::Default(text) if kind.default_value(text) == *value),
+            (kind, value) => {
+                matches!(self.presence, Presence::Default(text) if kind.default_value(text) == *value)
+            }
         }
     }
 }

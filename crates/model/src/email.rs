@@ -15,7 +15,10 @@ pub fn in_ascii(address: &str) -> String {
 #[must_use]
 pub fn spellings(address: &str) -> BTreeSet<String> {
     let address = address.to_lowercase();
-    let others = [with_domain(&address, domain_to_ascii), with_domain(&address, domain_to_unicode)];
+    let others = [
+        with_domain(&address, domain_to_ascii),
+        with_domain(&address, domain_to_unicode),
+    ];
     others.into_iter().flatten().chain([address]).collect()
 }
 
@@ -32,16 +35,30 @@ mod tests {
     #[test]
     fn international_domain_has_two_spellings() {
         let both = ["jana@müller.example", "jana@xn--mller-kva.example"];
-        for address in ["Jana@Müller.example", "jana@MÜLLER.example", "jana@xn--mller-kva.example"] {
-            assert_eq!(spellings(address), both.map(str::to_owned).into(), "{address}");
+        for address in [
+            "Jana@Müller.example",
+            "jana@MÜLLER.example",
+            "jana@xn--mller-kva.example",
+        ] {
+            assert_eq!(
+                spellings(address),
+                both.map(str::to_owned).into(),
+                "{address}"
+            );
         }
-        assert_eq!(spellings("Jana@Shop.example"), ["jana@shop.example".to_owned()].into());
+        assert_eq!(
+            spellings("Jana@Shop.example"),
+            ["jana@shop.example".to_owned()].into()
+        );
         assert_eq!(spellings("nobody"), ["nobody".to_owned()].into());
     }
 
     #[test]
     fn domain_is_converted_to_ascii() {
-        assert_eq!(in_ascii("Jürgen@müller.example"), "Jürgen@xn--mller-kva.example");
+        assert_eq!(
+            in_ascii("Jürgen@müller.example"),
+            "Jürgen@xn--mller-kva.example"
+        );
         for address in ["Jana@shop.example", "nobody", "a@"] {
             assert_eq!(in_ascii(address), address);
         }

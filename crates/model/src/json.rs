@@ -47,7 +47,10 @@ impl Json {
     /// The value of the field `name`, when this is an object that has it.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Json> {
-        self.as_object()?.iter().find(|(known, _)| known == name).map(|(_, value)| value)
+        self.as_object()?
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value)
     }
 
     /// The text of the field `name`, when this is an object whose field is text.
@@ -59,37 +62,59 @@ impl Json {
     /// The text, when this is text.
     #[must_use]
     pub fn as_text(&self) -> Option<&str> {
-        if let Json::Text(text) = self { Some(text) } else { None }
+        if let Json::Text(text) = self {
+            Some(text)
+        } else {
+            None
+        }
     }
 
     /// The value, if this is a boolean.
     #[must_use]
     pub fn as_bool(&self) -> Option<bool> {
-        if let Json::Bool(value) = self { Some(*value) } else { None }
+        if let Json::Bool(value) = self {
+            Some(*value)
+        } else {
+            None
+        }
     }
 
     /// The number, when this is one.
     #[must_use]
     pub fn as_number(&self) -> Option<&Number> {
-        if let Json::Number(number) = self { Some(number) } else { None }
+        if let Json::Number(number) = self {
+            Some(number)
+        } else {
+            None
+        }
     }
 
     /// The elements, when this is an array.
     #[must_use]
     pub fn as_array(&self) -> Option<&[Json]> {
-        if let Json::Array(elements) = self { Some(elements) } else { None }
+        if let Json::Array(elements) = self {
+            Some(elements)
+        } else {
+            None
+        }
     }
 
     /// The fields in the order of arrival, when this is an object.
     #[must_use]
     pub fn as_object(&self) -> Option<&[(Name, Json)]> {
-        if let Json::Object(fields) = self { Some(fields) } else { None }
+        if let Json::Object(fields) = self {
+            Some(fields)
+        } else {
+            None
+        }
     }
 
     /// The fields of this object without the one called `name`; none when this is no object.
     #[must_use]
     pub fn fields_except(self, name: &str) -> Vec<(Name, Json)> {
-        let Json::Object(mut fields) = self else { return Vec::new() };
+        let Json::Object(mut fields) = self else {
+            return Vec::new();
+        };
         fields.retain(|(known, _)| known != name);
         fields
     }
@@ -104,7 +129,10 @@ impl Json {
     /// 8785. Numbers are exact decimals without an exponent, where RFC 8785 would round.
     #[must_use]
     pub fn canonical(&self) -> String {
-        text(&Serializable { value: self, sorted: true })
+        text(&Serializable {
+            value: self,
+            sorted: true,
+        })
     }
 }
 
@@ -131,7 +159,11 @@ impl fmt::Display for Json {
 /// `serde_json::Value` would round them.
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Serializable { value: self, sorted: false }.serialize(serializer)
+        Serializable {
+            value: self,
+            sorted: false,
+        }
+        .serialize(serializer)
     }
 }
 
@@ -149,13 +181,16 @@ struct Serializable<'a> {
 
 impl Serialize for Serializable<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let wrap = |value| Serializable { value, sorted: self.sorted };
+        let wrap = |value| Serializable {
+            value,
+            sorted: self.sorted,
+        };
         match self.value {
             Json::Null => serializer.serialize_unit(),
             Json::Bool(value) => serializer.serialize_bool(*value),
-            Json::Number(number) => {
-                serde_json::from_str::<&RawValue>(number.as_str()).map_err(S::Error::custom)?.serialize(serializer)
-            }
+            Json::Number(number) => serde_json::from_str::<&RawValue>(number.as_str())
+                .map_err(S::Error::custom)?
+                .serialize(serializer),
             Json::Text(text) => serializer.serialize_str(text),
             Json::Array(elements) => serializer.collect_seq(elements.iter().map(wrap)),
             Json::Object(fields) => {
@@ -164,7 +199,8 @@ impl Serialize for Serializable<'_> {
                     return serializer.collect_map(fields);
                 }
                 let mut fields: Vec<_> = fields.collect();
-                fields.sort_by(|(left, _), (right, _)| left.encode_utf16().cmp(right.encode_utf16()));
+                fields
+                    .sort_by(|(left, _), (right, _)| left.encode_utf16().cmp(right.encode_utf16()));
                 serializer.collect_map(fields)
             }
         }

@@ -27,7 +27,8 @@ mod tests;
 pub use balance::Balance;
 pub use books::{Books, Document, DocumentKind};
 pub use comparison::{
-    ComparedLine, ComparedPayment, Comparison, Difference, DifferenceKind, Dispatch, ErpGoods, ErpSale,
+    ComparedLine, ComparedPayment, Comparison, Difference, DifferenceKind, Dispatch, ErpGoods,
+    ErpSale,
 };
 pub use goods::{Fulfilment, Goods, Returns};
 pub use payment_status::PaymentStatus;
@@ -165,21 +166,40 @@ impl Ledger {
     pub fn goods_of(&self, line: &OrderLine) -> Goods {
         let is_line = |line_id: &String| line.line_id.as_ref() == Some(line_id);
         let sum = |items: &[ShippedLine]| -> Decimal {
-            items.iter().filter(|item| is_line(&item.line_id)).map(|item| item.qty).sum()
+            items
+                .iter()
+                .filter(|item| is_line(&item.line_id))
+                .map(|item| item.qty)
+                .sum()
         };
         let credits = self.refunds.iter().flat_map(|entry| &entry.split.items);
         Goods {
             ordered: line.qty,
-            credited: credits.filter(|item| is_line(&item.line_id)).map(|item| item.qty).sum(),
-            credited_returns: self.refunds.iter().map(|entry| sum(&entry.split.returns)).sum(),
-            shipped: self.shipments.iter().map(|shipment| sum(&shipment.items)).sum(),
+            credited: credits
+                .filter(|item| is_line(&item.line_id))
+                .map(|item| item.qty)
+                .sum(),
+            credited_returns: self
+                .refunds
+                .iter()
+                .map(|entry| sum(&entry.split.returns))
+                .sum(),
+            shipped: self
+                .shipments
+                .iter()
+                .map(|shipment| sum(&shipment.items))
+                .sum(),
             returned: self.returns.iter().map(|returns| sum(&returns.items)).sum(),
         }
     }
 
     /// Each product line with its quantities. Other lines are not shipped.
     pub fn goods(&self) -> impl Iterator<Item = (&OrderLine, Goods)> {
-        let products = self.order.items.iter().filter(|line| line.kind == LineKind::Product);
+        let products = self
+            .order
+            .items
+            .iter()
+            .filter(|line| line.kind == LineKind::Product);
         products.map(|line| (line, self.goods_of(line)))
     }
 
@@ -187,13 +207,20 @@ impl Ledger {
     #[must_use]
     pub fn left_to_ship(&self, goods: &Goods) -> Decimal {
         let has_ended = self.fulfilment == Fulfilment::Shipped || self.state.is_cancelled();
-        if has_ended { Decimal::ZERO } else { goods.open() }
+        if has_ended {
+            Decimal::ZERO
+        } else {
+            goods.open()
+        }
     }
 
     /// Whether a refund took an unshipped piece of a line, although it could have meant a shipped one.
     #[must_use]
     pub fn is_assumed_unshipped(&self, line: &OrderLine) -> bool {
-        let mut assumed = self.refunds.iter().flat_map(|entry| &entry.split.assumed_unshipped);
+        let mut assumed = self
+            .refunds
+            .iter()
+            .flat_map(|entry| &entry.split.assumed_unshipped);
         assumed.any(|line_id| line.line_id.as_ref() == Some(line_id))
     }
 
@@ -225,7 +252,10 @@ impl Ledger {
     /// Whether a gift card paid a part, which no refund returns.
     #[must_use]
     pub fn has_gift_card(&self) -> bool {
-        self.order.items.iter().any(|line| line.kind == LineKind::GiftCard)
+        self.order
+            .items
+            .iter()
+            .any(|line| line.kind == LineKind::GiftCard)
     }
 
     /// What the customer has to get back.
@@ -241,12 +271,17 @@ impl Ledger {
     pub fn payment_due(&self) -> Option<Decimal> {
         let balance = self.balance();
         let due = -balance.owed()?;
-        (self.was_paid_in_full && due > self.accepted_unpaid.unwrap_or(self.tolerance(&balance))).then_some(due)
+        (self.was_paid_in_full && due > self.accepted_unpaid.unwrap_or(self.tolerance(&balance)))
+            .then_some(due)
     }
 
     /// A shop rounds the refund of a piece and the total without that piece separately.
     fn tolerance(&self, balance: &Balance) -> Decimal {
-        if balance.repaid.is_zero() { Decimal::ZERO } else { Decimal::new(1, self.order.minor_digits()) }
+        if balance.repaid.is_zero() {
+            Decimal::ZERO
+        } else {
+            Decimal::new(1, self.order.minor_digits())
+        }
     }
 
     /// Whether every product is shipped or credited.
@@ -259,7 +294,10 @@ impl Ledger {
     /// quantities settles them if it covers their price.
     #[must_use]
     pub fn has_unsettled_return(&self) -> bool {
-        if self.returns.is_none() || self.state.cancelled_by().is_some() || self.balance().is_refunded_in_full() {
+        if self.returns.is_none()
+            || self.state.cancelled_by().is_some()
+            || self.balance().is_refunded_in_full()
+        {
             return false;
         }
         // Without ids, nothing says which lines have come back.
@@ -272,21 +310,30 @@ impl Ledger {
     /// What refunds credit without naming a quantity.
     #[must_use]
     pub fn credit_without_goods(&self) -> Decimal {
-        self.refunds.iter().map(|entry| entry.credit_without_goods(&self.order)).sum()
+        self.refunds
+            .iter()
+            .map(|entry| entry.credit_without_goods(&self.order))
+            .sum()
     }
 
     /// Whether refunds without quantities cover the price of the unsettled returns, and of `more`.
     fn refunds_cover(&self, more: &[(&OrderLine, Decimal)]) -> bool {
         let unsettled = self.goods().map(|(line, goods)| (line, goods.unsettled()));
-        let pieces = unsettled.chain(more.iter().copied()).filter(|(_, qty)| !qty.is_zero());
+        let pieces = unsettled
+            .chain(more.iter().copied())
+            .filter(|(_, qty)| !qty.is_zero());
         let price = crate::money::sum(pieces.map(|(line, qty)| self.order.price_of(line, qty)));
-        price.is_some_and(|price| price - self.credit_without_goods() <= Decimal::new(1, self.order.minor_digits()))
+        price.is_some_and(|price| {
+            price - self.credit_without_goods() <= Decimal::new(1, self.order.minor_digits())
+        })
     }
 
     /// The refund with this id.
     #[must_use]
     pub fn refund(&self, refund_id: &str) -> Option<&RefundEntry> {
-        self.refunds.iter().find(|entry| entry.id.as_deref() == Some(refund_id))
+        self.refunds
+            .iter()
+            .find(|entry| entry.id.as_deref() == Some(refund_id))
     }
 
     /// The ledger after an event.
@@ -305,7 +352,10 @@ impl Ledger {
             Event::Fulfilled => next.fulfil()?,
             Event::Returned(returns) => next.returns = Some(returns.clone()),
         }
-        if matches!(event, Event::Amended(_) | Event::Refunded(..) | Event::RefundDeleted(_)) {
+        if matches!(
+            event,
+            Event::Amended(_) | Event::Refunded(..) | Event::RefundDeleted(_)
+        ) {
             next.follow_open_goods(self);
         }
         next.was_paid_in_full |= self.balance().is_paid() && !next.balance().is_paid();
@@ -354,7 +404,11 @@ impl Ledger {
         }
         self.check_currency(&payment.currency)?;
         self.pay_out_later_refunds(payment.amount, payment.paid_at);
-        if let Some(unpaid) = self.balance().payable().filter(|unpaid| payment.amount > *unpaid) {
+        if let Some(unpaid) = self
+            .balance()
+            .payable()
+            .filter(|unpaid| payment.amount > *unpaid)
+        {
             return Err(Rejection::Overpayment(unpaid));
         }
         self.paid += payment.amount;
@@ -365,7 +419,11 @@ impl Ledger {
 
     /// A refund that is dated after a payment did move money, although it was recorded first.
     fn pay_out_later_refunds(&mut self, mut paid: Decimal, paid_at: Option<Timestamp>) {
-        for entry in self.refunds.iter_mut().filter(|entry| paid_at.is_some() && entry.refund.refunded_at > paid_at) {
+        for entry in self
+            .refunds
+            .iter_mut()
+            .filter(|entry| paid_at.is_some() && entry.refund.refunded_at > paid_at)
+        {
             let paid_out = entry.split.waived.min(paid);
             entry.split.waived -= paid_out;
             paid -= paid_out;
@@ -377,7 +435,10 @@ impl Ledger {
     pub fn adopt_payment(&mut self, amount: Decimal, paid_at: Option<Timestamp>) {
         if self.paid.is_zero() {
             self.pay_out_later_refunds(amount, paid_at);
-            self.paid = self.balance().payable().map_or(amount, |unpaid| unpaid.min(amount));
+            self.paid = self
+                .balance()
+                .payable()
+                .map_or(amount, |unpaid| unpaid.min(amount));
         }
         if self.state.is_cancelled() {
             self.paid = self.paid.max(amount);
@@ -395,10 +456,19 @@ impl Ledger {
             return Err(Rejection::RefundTooHigh(balance.refundable()));
         }
         for item in &entry.split.items {
-            let Some(goods) = self.order.line(&item.line_id).map(|line| self.goods_of(line)) else { continue };
+            let Some(goods) = self
+                .order
+                .line(&item.line_id)
+                .map(|line| self.goods_of(line))
+            else {
+                continue;
+            };
             let returned = item.qty.min(goods.unsettled());
             if !returned.is_zero() {
-                entry.split.returns.push(ShippedLine { line_id: item.line_id.clone(), qty: returned });
+                entry.split.returns.push(ShippedLine {
+                    line_id: item.line_id.clone(),
+                    qty: returned,
+                });
             }
             let is_partly_shipped = goods.kept() > Decimal::ZERO && goods.open() > Decimal::ZERO;
             if is_partly_shipped && item.qty > goods.unsettled() && item.qty < goods.due() {
@@ -411,7 +481,10 @@ impl Ledger {
     }
 
     fn delete_refund(&mut self, id: &str) -> Result<(), Rejection> {
-        let place = self.refunds.iter().position(|entry| entry.id.as_deref() == Some(id));
+        let place = self
+            .refunds
+            .iter()
+            .position(|entry| entry.id.as_deref() == Some(id));
         self.refunds.remove(place.ok_or(Rejection::UnknownRefund)?);
         Ok(())
     }
@@ -420,7 +493,11 @@ impl Ledger {
         self.shipments.push(shipment.clone());
         let is_last = shipment.last.unwrap_or_else(|| self.has_nothing_open());
         if self.fulfilment != Fulfilment::Shipped {
-            self.fulfilment = if is_last { Fulfilment::Shipped } else { Fulfilment::Partly };
+            self.fulfilment = if is_last {
+                Fulfilment::Shipped
+            } else {
+                Fulfilment::Partly
+            };
         }
     }
 
@@ -438,8 +515,15 @@ impl Ledger {
             let old = before.order.line(line.line_id.as_ref()?);
             Some(old.map_or(Decimal::ZERO, |old| before.goods_of(old).open()))
         };
-        if self.goods().any(|(line, goods)| open_before(line).is_some_and(|open| goods.open() > open)) {
-            self.fulfilment = if self.shipments.is_empty() { Fulfilment::Open } else { Fulfilment::Partly };
+        if self
+            .goods()
+            .any(|(line, goods)| open_before(line).is_some_and(|open| goods.open() > open))
+        {
+            self.fulfilment = if self.shipments.is_empty() {
+                Fulfilment::Open
+            } else {
+                Fulfilment::Partly
+            };
         } else if self.fulfilment == Fulfilment::Partly
             && self.has_nothing_open()
             && !self.balance().is_refunded_in_full()
@@ -449,6 +533,10 @@ impl Ledger {
     }
 
     fn check_currency(&self, currency: &str) -> Result<(), Rejection> {
-        if self.order.currency == currency { Ok(()) } else { Err(Rejection::CurrencyMismatch(currency.to_owned())) }
+        if self.order.currency == currency {
+            Ok(())
+        } else {
+            Err(Rejection::CurrencyMismatch(currency.to_owned()))
+        }
     }
 }

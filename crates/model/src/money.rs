@@ -84,7 +84,9 @@ pub fn bounded(text: &str) -> Option<Decimal> {
 /// The exact sum; `None` when one of the amounts is not known, or the sum cannot be held.
 #[must_use]
 pub fn sum(amounts: impl IntoIterator<Item = Option<Decimal>>) -> Option<Decimal> {
-    amounts.into_iter().try_fold(Decimal::ZERO, |sum, amount| sum.checked_add(amount?))
+    amounts
+        .into_iter()
+        .try_fold(Decimal::ZERO, |sum, amount| sum.checked_add(amount?))
 }
 
 #[cfg(test)]
@@ -97,9 +99,11 @@ mod tests {
 
     #[test]
     fn precision_check_ignores_trailing_zeros() {
-        for (code, digits, fits, too_fine) in
-            [("JPY", 0, "12.000", "12.5"), ("EUR", 2, "12.3400", "12.345"), ("KWD", 3, "12.3450", "12.3456")]
-        {
+        for (code, digits, fits, too_fine) in [
+            ("JPY", 0, "12.000", "12.5"),
+            ("EUR", 2, "12.3400", "12.345"),
+            ("KWD", 3, "12.3450", "12.3456"),
+        ] {
             let currency = Currency::from_code(code).expect("it is a currency");
             assert_eq!((currency.code(), currency.minor_digits()), (code, digits));
             assert!(currency.can_express(amount(fits)), "{code} {fits}");
@@ -109,7 +113,8 @@ mod tests {
 
     #[test]
     fn tolerance_is_one_minor_unit_per_line() {
-        let tolerance = |code: &str, lines| Currency::from_code(code).map(|currency| currency.tolerance(lines));
+        let tolerance =
+            |code: &str, lines| Currency::from_code(code).map(|currency| currency.tolerance(lines));
         assert_eq!(tolerance("JPY", 3), Some(amount("3")));
         assert_eq!(tolerance("EUR", 3), Some(amount("0.03")));
         assert_eq!(tolerance("KWD", 1_000), Some(amount("1")));
@@ -130,7 +135,14 @@ mod tests {
         assert_eq!(sum(vec![exact("0.1"); 10]), Some(amount("1")));
         assert_eq!(sum([exact("1"), None]), None);
         assert_eq!(sum([Some(Decimal::MAX), exact("1")]), None);
-        assert_eq!([bounded("-9.5"), bounded("-79228162514264337593543950335")], [exact("-9.5"), None]);
-        assert_eq!(exact("0.12345678901234567890123456789"), None, "29 digits cannot be held exactly");
+        assert_eq!(
+            [bounded("-9.5"), bounded("-79228162514264337593543950335")],
+            [exact("-9.5"), None]
+        );
+        assert_eq!(
+            exact("0.12345678901234567890123456789"),
+            None,
+            "29 digits cannot be held exactly"
+        );
     }
 }

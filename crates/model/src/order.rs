@@ -7,7 +7,8 @@
 use rust_decimal::Decimal;
 
 use crate::body::{
-    CountryCode, CurrencyCode, FreeForm, Instant, List, PositiveDecimal, SignedDecimal, Text, UnitCode, UnsignedDecimal,
+    CountryCode, CurrencyCode, FreeForm, Instant, List, PositiveDecimal, SignedDecimal, Text,
+    UnitCode, UnsignedDecimal,
 };
 use crate::money::{Currency, sum};
 use crate::token_enum;
@@ -216,7 +217,9 @@ impl Order {
     /// Whether the goods wait for the payment. An order that costs nothing never gets one.
     #[must_use]
     pub fn waits_for_payment(&self) -> bool {
-        self.payment.as_ref().is_some_and(|payment| payment.hold_until_paid == Some(true))
+        self.payment
+            .as_ref()
+            .is_some_and(|payment| payment.hold_until_paid == Some(true))
             && self.gross() != Some(Decimal::ZERO)
     }
 
@@ -236,7 +239,9 @@ impl Order {
     /// The line with this `lineId`.
     #[must_use]
     pub fn line(&self, line_id: &str) -> Option<&OrderLine> {
-        self.items.iter().find(|line| line.line_id.as_deref() == Some(line_id))
+        self.items
+            .iter()
+            .find(|line| line.line_id.as_deref() == Some(line_id))
     }
 
     /// The digits after the point of its amounts.
@@ -248,10 +253,24 @@ impl Order {
     /// What the customer pays for a quantity of a line, including tax. `None` without a price.
     #[must_use]
     pub fn price_of(&self, line: &OrderLine, qty: Decimal) -> Option<Decimal> {
-        let total = line.total.or_else(|| line.unit_price?.checked_mul(line.qty)?.checked_div(line.price_base_qty))?;
-        let amount_of = |tax: &Tax| tax.amount.or_else(|| total.checked_mul(tax.rate? / Decimal::ONE_HUNDRED));
-        let on_top = if self.prices_include_tax { Decimal::ZERO } else { sum(line.taxes.iter().map(amount_of))? };
-        let price = total.checked_add(on_top)?.checked_mul(qty)?.checked_div(line.qty)?;
+        let total = line.total.or_else(|| {
+            line.unit_price?
+                .checked_mul(line.qty)?
+                .checked_div(line.price_base_qty)
+        })?;
+        let amount_of = |tax: &Tax| {
+            tax.amount
+                .or_else(|| total.checked_mul(tax.rate? / Decimal::ONE_HUNDRED))
+        };
+        let on_top = if self.prices_include_tax {
+            Decimal::ZERO
+        } else {
+            sum(line.taxes.iter().map(amount_of))?
+        };
+        let price = total
+            .checked_add(on_top)?
+            .checked_mul(qty)?
+            .checked_div(line.qty)?;
         // No payment has more than 15 digits, and a sum of higher prices could overflow.
         (price.abs() < Decimal::from(10_u64.pow(15))).then(|| price.round_dp(self.minor_digits()))
     }

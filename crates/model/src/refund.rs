@@ -1,6 +1,8 @@
 //! A refund of an order, as the shop reports it.
 
-use crate::body::{CurrencyCode, Instant, List, PositiveDecimal, Text, UnsignedDecimal, Violations};
+use crate::body::{
+    CurrencyCode, Instant, List, PositiveDecimal, Text, UnsignedDecimal, Violations,
+};
 use crate::json::Json;
 use crate::money::{Currency, exact};
 use crate::order::MAX_LINES;
@@ -39,14 +41,22 @@ crate::body! {
 }
 
 fn check_amounts(body: &Json, violations: &mut Violations) {
-    let Some(currency) = body.text("currency").and_then(Currency::from_code) else { return };
+    let Some(currency) = body.text("currency").and_then(Currency::from_code) else {
+        return;
+    };
     let mut check = |pointer: &str, of: &Json| {
         if let Some(amount) = of.text("amount").and_then(exact) {
             violations.check_digits(pointer, amount, currency);
         }
     };
     check("/amount", body);
-    for (index, line) in body.get("items").and_then(Json::as_array).unwrap_or_default().iter().enumerate() {
+    for (index, line) in body
+        .get("items")
+        .and_then(Json::as_array)
+        .unwrap_or_default()
+        .iter()
+        .enumerate()
+    {
         check(&format!("/items/{index}/amount"), line);
     }
 }

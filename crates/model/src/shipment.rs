@@ -67,9 +67,17 @@ crate::body! {
 
 /// The URL is rendered as a link, so only HTTP and HTTPS are allowed.
 fn check_tracking_url(body: &Json, violations: &mut Violations) {
-    let is_address = |text: &str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
-    if body.text("trackingUrl").is_some_and(|text| !is_address(text)) {
-        violations.add("/trackingUrl", code::NOT_A_URL, "This must be a URL that starts with https:// or http://.");
+    let is_address =
+        |text: &str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
+    if body
+        .text("trackingUrl")
+        .is_some_and(|text| !is_address(text))
+    {
+        violations.add(
+            "/trackingUrl",
+            code::NOT_A_URL,
+            "This must be a URL that starts with https:// or http://.",
+        );
     }
 }
 
@@ -77,7 +85,18 @@ impl Shipment {
     /// Replaces the tracking data.
     #[must_use]
     pub fn with_tracking(self, tracking: Tracking) -> Shipment {
-        let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;
-        Shipment { carrier, tracking_number, tracking_url, shipped_at, ..self }
+        let Tracking {
+            carrier,
+            tracking_number,
+            tracking_url,
+            shipped_at,
+        } = tracking;
+        Shipment {
+            carrier,
+            tracking_number,
+            tracking_url,
+            shipped_at,
+            ..self
+        }
     }
 }

@@ -8,7 +8,9 @@ pub type Timestamp = chrono::NaiveDateTime;
 /// Formats a timestamp as RFC 3339 in UTC, with milliseconds.
 #[must_use]
 pub fn rfc3339(timestamp: Timestamp) -> String {
-    timestamp.and_utc().to_rfc3339_opts(SecondsFormat::Millis, true)
+    timestamp
+        .and_utc()
+        .to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 /// Parses RFC 3339 with the offset `Z`, truncated to milliseconds: the precision of [`rfc3339`] and

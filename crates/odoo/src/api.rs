@@ -72,13 +72,17 @@ impl Reply {
     pub(super) fn done(self, what: &str) -> Result<Json, Failure> {
         match self {
             Reply::Done(result) => Ok(result),
-            Reply::Rejected(text) => Err(Failure::Misconfigured(format!("could not read {what} from the ERP: {text}"))),
+            Reply::Rejected(text) => Err(Failure::Misconfigured(format!(
+                "could not read {what} from the ERP: {text}"
+            ))),
         }
     }
 
     /// The id of an import's first record, new or not. Odoo takes it from its database.
     pub(super) fn imported_id(&self) -> Option<i64> {
-        let Reply::Done(result) = self else { return None };
+        let Reply::Done(result) = self else {
+            return None;
+        };
         value::id(value::records(result, "ids").first()?, &[])
     }
 }
@@ -133,12 +137,19 @@ impl Api {
 
     /// A copy for the attempt at `now`.
     pub(super) fn at(&self, now: Timestamp) -> Api {
-        Api { now: Some(now), ..self.clone() }
+        Api {
+            now: Some(now),
+            ..self.clone()
+        }
     }
 
     /// The page of a record in Odoo's web interface.
     pub(super) async fn page(&self, model: &str, id: i64) -> Result<Url, Failure> {
-        let Some(fragment) = self.login().await?.and_then(|login| login.dialect.page_fragment(model, id)) else {
+        let Some(fragment) = self
+            .login()
+            .await?
+            .and_then(|login| login.dialect.page_fragment(model, id))
+        else {
             return self.url(&["odoo", model, &id.to_string()]);
         };
         let mut url = self.url(&["web"])?;
@@ -149,17 +160,30 @@ impl Api {
     fn url(&self, path: &[&str]) -> Result<Url, Failure> {
         let mut url = self.base.clone();
         let no_path = |()| Failure::Misconfigured("the connection's URL has no path".to_owned());
-        url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(path);
+        url.path_segments_mut()
+            .map_err(no_path)?
+            .pop_if_empty()
+            .extend(path);
         Ok(url)
     }
 
     /// Calls a method that may write. Fails with [`Failure::Unknown`] if it may have.
-    pub(super) async fn call(&self, model: &str, method: &str, arguments: &Value) -> Result<Reply, Failure> {
+    pub(super) async fn call(
+        &self,
+        model: &str,
+        method: &str,
+        arguments: &Value,
+    ) -> Result<Reply, Failure> {
         Ok(self.call_dated(model, method, arguments).await?.0)
     }
 
     /// Like [`Api::call`], and also returns the time on Odoo's clock.
-    pub(super) async fn call_dated(&self, model: &str, method: &str, arguments: &Value) -> Result<Dated, Failure> {
+    pub(super) async fn call_dated(
+        &self,
+        model: &str,
+        method: &str,
+        arguments: &Value,
+    ) -> Result<Dated, Failure> {
         let mut arguments = arguments.clone();
         // Odoo would otherwise offer the customers, taxes and stock of all of the user's companies.
         arguments["context"]["allowed_company_ids"] = json!([self.company_id().await?]);
@@ -168,8 +192,13 @@ impl Api {
 
     /// The company that gets the sales: the API user's default.
     pub(super) async fn company_id(&self) -> Result<i64, Failure> {
-        let defaults = self.call_in_any_company(SALE, "default_get", json!({"fields": ["company_id"]})).await;
-        let id = value::id(&defaults.map_err(nothing_changed)?.0.done("the company")?, &["company_id"]);
+        let defaults = self
+            .call_in_any_company(SALE, "default_get", json!({"fields": ["company_id"]}))
+            .await;
+        let id = value::id(
+            &defaults.map_err(nothing_changed)?.0.done("the company")?,
+            &["company_id"],
+        );
         id.ok_or_else(|| Failure::NotDelivered("the ERP's response names no company".to_owned()))
     }
 
@@ -201,61 +230,110 @@ impl Api {
             .header("authorization", format!("bearer {}", self.key))
             .header("x-odoo-database", &self.database);
         let (response, body) = self.post(request, &arguments).await?;
-        Ok((self.classify(response.status, body, model, method)?, response.date()))
+        Ok((
+            self.classify(response.status, body, model, method)?,
+            response.date(),
+        ))
     }
 
     /// Odoo never responds to a call with HTML. A page means that the database is down or misnamed,
     /// or that a proxy responded.
     async fn post(&self, request: Request, body: &Value) -> Result<(Response, Json), Failure> {
-        let request = request.header("content-type", "application/json").body(body.to_string());
+        let request = request
+            .header("content-type", "application/json")
+            .body(body.to_string());
         let response = self.client.send(request.max_response(MAX_RESPONSE)).await?;
         if response.status == 429 {
             let retry_after = self.now.and_then(|now| retry_after(&response.headers, now));
-            return Err(Failure::Unavailable { detail: "the ERP returned 429".to_owned(), retry_after });
+            return Err(Failure::Unavailable {
+                detail: "the ERP returned 429".to_owned(),
+                retry_after,
+            });
         }
         match json::parse_response(&response.body) {
             Ok(body) => Ok((response, body)),
-            Err(_) => Err(self.no_database(&format!("{} with a page instead of JSON", response.status))),
+            Err(_) => {
+                Err(self.no_database(&format!("{} with a page instead of JSON", response.status)))
+            }
         }
     }
 
     fn no_database(&self, response: &str) -> Failure {
         let database = &self.database;
-        Failure::Unknown(format!("the ERP returned {response}: does the database '{database}' exist, and is it up?"))
+        Failure::Unknown(format!(
+            "the ERP returned {response}: does the database '{database}' exist, and is it up?"
+        ))
     }
 
     /// Describes a field, if Odoo has one of this very name and the API user may read it.
     pub(super) async fn field(&self, model: &str, name: &str) -> Result<Option<Json>, Failure> {
         let query = json!({"allfields": [name], "attributes": ["type", "digits", "readonly"]});
-        Ok(self.call_read_only(model, "fields_get", &query).await?.done(model)?.get(name).cloned())
+        Ok(self
+            .call_read_only(model, "fields_get", &query)
+            .await?
+            .done(model)?
+            .get(name)
+            .cloned())
     }
 
     /// Calls a read-only method.
-    pub(super) async fn call_read_only(&self, model: &str, method: &str, arguments: &Value) -> Result<Reply, Failure> {
-        self.call(model, method, arguments).await.map_err(nothing_changed)
+    pub(super) async fn call_read_only(
+        &self,
+        model: &str,
+        method: &str,
+        arguments: &Value,
+    ) -> Result<Reply, Failure> {
+        self.call(model, method, arguments)
+            .await
+            .map_err(nothing_changed)
     }
 
     /// The records that match a domain.
-    pub(super) async fn search(&self, model: &str, domain: Value, fields: &[&str]) -> Result<Vec<Json>, Failure> {
-        let reply = self.call_read_only(model, "search_read", &json!({"domain": domain, "fields": fields})).await?;
+    pub(super) async fn search(
+        &self,
+        model: &str,
+        domain: Value,
+        fields: &[&str],
+    ) -> Result<Vec<Json>, Failure> {
+        let reply = self
+            .call_read_only(
+                model,
+                "search_read",
+                &json!({"domain": domain, "fields": fields}),
+            )
+            .await?;
         records(reply, model)
     }
 
-    pub(super) async fn read(&self, model: &str, id: i64, fields: &[&str]) -> Result<Option<Json>, Failure> {
-        let reply = self.call_read_only(model, "read", &json!({"ids": [id], "fields": fields})).await?;
+    pub(super) async fn read(
+        &self,
+        model: &str,
+        id: i64,
+        fields: &[&str],
+    ) -> Result<Option<Json>, Failure> {
+        let reply = self
+            .call_read_only(model, "read", &json!({"ids": [id], "fields": fields}))
+            .await?;
         Ok(records(reply, model)?.into_iter().next())
     }
 
     /// Resolves the external id `(module, name)`.
     pub(super) async fn cached(&self, module: &str, name: &str) -> Result<Cached, Failure> {
         let query = json!({"module": module, "xml_id": name});
-        match self.call_read_only("ir.model.data", "check_object_reference", &query).await? {
+        match self
+            .call_read_only("ir.model.data", "check_object_reference", &query)
+            .await?
+        {
             Reply::Done(found) => {
-                let id = found.as_array().and_then(|pair| value::id(pair.get(1)?, &[]));
+                let id = found
+                    .as_array()
+                    .and_then(|pair| value::id(pair.get(1)?, &[]));
                 Ok(id.map_or(Cached::Hidden, Cached::Id))
             }
             Reply::Rejected(text) if text.starts_with(NO_SUCH_ID) => Ok(Cached::Nothing),
-            Reply::Rejected(text) => Err(Failure::Unreachable(format!("the ERP rejected the lookup: {text}"))),
+            Reply::Rejected(text) => Err(Failure::Unreachable(format!(
+                "the ERP rejected the lookup: {text}"
+            ))),
         }
     }
 
@@ -268,10 +346,15 @@ impl Api {
             }
         }
         let cell = |row: &Row, column: &str| {
-            row.iter().find(|(known, _)| *known == column).map(|(_, text)| text.clone()).unwrap_or_default()
+            row.iter()
+                .find(|(known, _)| *known == column)
+                .map(|(_, text)| text.clone())
+                .unwrap_or_default()
         };
-        let data: Vec<Vec<String>> =
-            rows.iter().map(|row| columns.iter().map(|column| cell(row, column)).collect()).collect();
+        let data: Vec<Vec<String>> = rows
+            .iter()
+            .map(|row| columns.iter().map(|column| cell(row, column)).collect())
+            .collect();
         let import = json!({"fields": columns, "data": data, "context": idempotent_import()});
         let reply = match self.call(model, "load", &import).await? {
             Reply::Done(reply) => reply,
@@ -285,7 +368,13 @@ impl Api {
         }
     }
 
-    fn classify(&self, status: u16, reply: Json, model: &str, method: &str) -> Result<Reply, Failure> {
+    fn classify(
+        &self,
+        status: u16,
+        reply: Json,
+        model: &str,
+        method: &str,
+    ) -> Result<Reply, Failure> {
         let name = reply.text("name").unwrap_or_default();
         let message = reply.text("message").unwrap_or_default();
         // A proxy may quote the request.
@@ -293,7 +382,9 @@ impl Api {
         let wrong = |text: String| Err(Failure::Misconfigured(text));
         match (status, name) {
             // These return nothing or ids. An object is a wizard dialog, or comes from a proxy.
-            (200, _) if PAYMENT_FINAL_STEPS.contains(&method) && matches!(reply, Json::Object(_)) => {
+            (200, _)
+                if PAYMENT_FINAL_STEPS.contains(&method) && matches!(reply, Json::Object(_)) =>
+            {
                 Err(Failure::Unknown(AMBIGUOUS_RESPONSE.to_owned()))
             }
             (200, _) => Ok(Reply::Done(reply)),
@@ -301,25 +392,34 @@ impl Api {
                 "the ERP rejected the API key in {}; Odoo's keys expire after at most 90 days, so create a new one",
                 self.key_name
             ))),
-            (403, _) => wrong(format!("the API user lacks a permission in the ERP: {message}")),
+            (403, _) => wrong(format!(
+                "the API user lacks a permission in the ERP: {message}"
+            )),
             // This model is missing only while Odoo upgrades its modules.
             (404, "werkzeug.exceptions.NotFound") if model == "ir.model.data" => {
-                Err(Failure::Unreachable(format!("the ERP has no {model}; is it upgrading its modules?")))
+                Err(Failure::Unreachable(format!(
+                    "the ERP has no {model}; is it upgrading its modules?"
+                )))
             }
-            (404, "werkzeug.exceptions.NotFound") => {
-                wrong(format!("the ERP has no {model}; is the app that provides it installed?"))
-            }
+            (404, "werkzeug.exceptions.NotFound") => wrong(format!(
+                "the ERP has no {model}; is the app that provides it installed?"
+            )),
             // Odoo's errors have a name; a proxy's do not.
-            (400 | 404 | 422, "") => Err(Failure::NotDelivered(format!("the ERP returned {status}: {message}"))),
+            (400 | 404 | 422, "") => Err(Failure::NotDelivered(format!(
+                "the ERP returned {status}: {message}"
+            ))),
             // These errors are caused by the request. Any other is a problem of the server.
-            (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
+            (400 | 404 | 422, _)
+            | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
                 rejection(message)
             }
             // An unknown outcome would block a cancellation. Odoo may crash after committing, so
             // the caller reads the record back. Database errors mean an outage, and an unqualified
             // name comes from a proxy.
             (500, name)
-                if PAYMENT_FINAL_STEPS.contains(&method) && name.contains('.') && !name.starts_with("psycopg") =>
+                if PAYMENT_FINAL_STEPS.contains(&method)
+                    && name.contains('.')
+                    && !name.starts_with("psycopg") =>
             {
                 Err(Failure::Crashed(format!("the ERP returned 500: {message}")))
             }
@@ -334,19 +434,35 @@ impl Api {
 
 /// Odoo reports a crash of its own code like a rejection, although the record may be valid.
 fn rejection(message: String) -> Result<Reply, Failure> {
-    if is_crash(&message) { Err(Failure::Crashed(message)) } else { Ok(Reply::Rejected(message)) }
+    if is_crash(&message) {
+        Err(Failure::Crashed(message))
+    } else {
+        Ok(Reply::Rejected(message))
+    }
 }
 
 pub(super) fn records(reply: Reply, model: &str) -> Result<Vec<Json>, Failure> {
     match reply.done(model)? {
         Json::Array(records) => Ok(records),
-        _ => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),
+        _ => Err(Failure::NotDelivered(format!(
+            "the ERP's response is not a list of {model}"
+        ))),
     }
 }
 
 /// The error messages of a failed import.
 fn messages(reply: &Json) -> String {
-    let messages = reply.get("messages").and_then(Json::as_array).unwrap_or_default();
-    let texts: Vec<&str> = messages.iter().filter_map(|message| message.text("message")).collect();
-    if texts.is_empty() { "the ERP gave no reason".to_owned() } else { shortened(&texts.join("; ")) }
+    let messages = reply
+        .get("messages")
+        .and_then(Json::as_array)
+        .unwrap_or_default();
+    let texts: Vec<&str> = messages
+        .iter()
+        .filter_map(|message| message.text("message"))
+        .collect();
+    if texts.is_empty() {
+        "the ERP gave no reason".to_owned()
+    } else {
+        shortened(&texts.join("; "))
+    }
 }

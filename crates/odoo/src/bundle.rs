@@ -63,18 +63,26 @@ pub(super) fn is_free(line: &OrderLine) -> bool {
 }
 
 /// The lines that belong to a set.
-pub(super) fn parts<'a>(order: &'a Order, set: &'a OrderLine) -> impl Iterator<Item = &'a OrderLine> {
+pub(super) fn parts<'a>(
+    order: &'a Order,
+    set: &'a OrderLine,
+) -> impl Iterator<Item = &'a OrderLine> {
     order.items.iter().filter(move |line| is_part_of(line, set))
 }
 
 pub(super) fn is_part_of(line: &OrderLine, set: &OrderLine) -> bool {
-    line.kind == LineKind::Product && line.parent_line_id.is_some() && line.parent_line_id == set.line_id
+    line.kind == LineKind::Product
+        && line.parent_line_id.is_some()
+        && line.parent_line_id == set.line_id
 }
 
 /// The text of a note for a line. It stays true when the number of sets changes.
 pub(super) fn note(order: &Order, line: &OrderLine, text: String) -> String {
     match order.items.iter().find(|set| is_part_of(line, set)) {
-        Some(set) => format!("In each set: {} × {text}", (line.qty / set.qty).round_dp(3).normalize()),
+        Some(set) => format!(
+            "In each set: {} × {text}",
+            (line.qty / set.qty).round_dp(3).normalize()
+        ),
         None => text,
     }
 }
@@ -86,17 +94,33 @@ impl Session<'_> {
         order: &Order,
         products: &HashMap<String, Vec<Product>>,
     ) -> Result<Roles, Failure> {
-        let goods: Vec<&OrderLine> = order.items.iter().filter(|line| line.kind == LineKind::Product).collect();
-        let by_id: HashMap<&str, &OrderLine> =
-            goods.iter().filter_map(|line| Some((line.line_id.as_deref()?, *line))).collect();
+        let goods: Vec<&OrderLine> = order
+            .items
+            .iter()
+            .filter(|line| line.kind == LineKind::Product)
+            .collect();
+        let by_id: HashMap<&str, &OrderLine> = goods
+            .iter()
+            .filter_map(|line| Some((line.line_id.as_deref()?, *line)))
+            .collect();
         let parent = |line: &OrderLine| by_id.get(line.parent_line_id.as_deref()?).copied();
-        let product = |line: &OrderLine| Some(products.get(self.options.sales.skus.code_of(line)?)?.first()?.id);
+        let product = |line: &OrderLine| {
+            Some(
+                products
+                    .get(self.options.sales.skus.code_of(line)?)?
+                    .first()?
+                    .id,
+            )
+        };
 
         // A set's parts include those of the sets within it.
         let mut parts_of = HashMap::<&str, Vec<&OrderLine>>::new();
         for part in goods {
             for set in successors(parent(part), |set| parent(set)) {
-                parts_of.entry(set.line_id.as_deref().unwrap_or_default()).or_default().push(part);
+                parts_of
+                    .entry(set.line_id.as_deref().unwrap_or_default())
+                    .or_default()
+                    .push(part);
             }
         }
         let mut roles = Roles::new();
@@ -117,11 +141,18 @@ impl Session<'_> {
     }
 
     async fn set(&self, product: Option<i64>, ordered: &[i64]) -> Result<Set, Failure> {
-        let Some(product) = product else { return Ok(Set::Missing) };
-        let record =
-            self.api.read(PRODUCT, product, &["default_code", "type", "is_storable"]).await?.unwrap_or(Json::Null);
+        let Some(product) = product else {
+            return Ok(Set::Missing);
+        };
+        let record = self
+            .api
+            .read(PRODUCT, product, &["default_code", "type", "is_storable"])
+            .await?
+            .unwrap_or(Json::Null);
         // Kits come with the Manufacturing app.
-        if record.text("type") == Some("consu") && self.api.field(PRODUCT, "is_kits").await?.is_some() {
+        if record.text("type") == Some("consu")
+            && self.api.field(PRODUCT, "is_kits").await?.is_some()
+        {
             let components = self.components(product, ordered).await?;
             if !components.is_empty() {
                 return Ok(Set::Kit(components));
@@ -129,32 +160,49 @@ impl Session<'_> {
         }
         let code = record.text("default_code").unwrap_or_default().to_owned();
         let has_stock = record.get("is_storable") == Some(&Json::Bool(true));
-        Ok(if record.text("type") == Some("consu") && self.options.set_skus.contains(&code) {
-            Set::Stocked
-        } else if has_stock && !self.options.box_skus.contains(&code) {
-            Set::Undeclared(code)
-        } else {
-            Set::Wrapper
-        })
+        Ok(
+            if record.text("type") == Some("consu") && self.options.set_skus.contains(&code) {
+                Set::Stocked
+            } else if has_stock && !self.options.box_skus.contains(&code) {
+                Set::Undeclared(code)
+            } else {
+                Set::Wrapper
+            },
+        )
     }
 
     /// What one piece of a kit contains, at any depth. Empty if the product is no kit.
-    async fn components(&self, product: i64, ordered: &[i64]) -> Result<HashMap<i64, Component>, Failure> {
+    async fn components(
+        &self,
+        product: i64,
+        ordered: &[i64],
+    ) -> Result<HashMap<i64, Component>, Failure> {
         let mut components = HashMap::<i64, Component>::new();
         let mut kits = vec![(product, Decimal::ONE, false)];
         for _ in 0..MAX_KITS {
             let Some((kit, count, is_ordered_whole)) = kits.pop() else {
-                let packaging = json!([["id", "in", components.keys().collect::<Vec<_>>()], ["sale_ok", "=", false]]);
+                let packaging = json!([
+                    ["id", "in", components.keys().collect::<Vec<_>>()],
+                    ["sale_ok", "=", false]
+                ]);
                 for id in ids(&self.api.search(PRODUCT, packaging, &["id"]).await?) {
-                    components.entry(id).and_modify(|component| component.is_expected = false);
+                    components
+                        .entry(id)
+                        .and_modify(|component| component.is_expected = false);
                 }
                 return Ok(components);
             };
             for (line, qty) in self.kit_lines(kit).await? {
-                let Some(id) = linked_id(&line, "product_id") else { continue };
-                components.entry(kit).and_modify(|inner_kit| inner_kit.is_expected = false);
+                let Some(id) = linked_id(&line, "product_id") else {
+                    continue;
+                };
+                components
+                    .entry(kit)
+                    .and_modify(|inner_kit| inner_kit.is_expected = false);
                 let component = components.entry(id).or_default();
-                linked_name(&line, "product_id").unwrap_or_default().clone_into(&mut component.name);
+                linked_name(&line, "product_id")
+                    .unwrap_or_default()
+                    .clone_into(&mut component.name);
                 component.qty += count * qty;
                 component.is_expected |= !is_ordered_whole;
                 if linked_id(&line, "child_bom_id").is_some() {
@@ -162,7 +210,9 @@ impl Session<'_> {
                 }
             }
         }
-        Err(Failure::Rejected(format!("a kit of the order consists of {MAX_KITS} or more other kits in the ERP")))
+        Err(Failure::Rejected(format!(
+            "a kit of the order consists of {MAX_KITS} or more other kits in the ERP"
+        )))
     }
 
     /// The lines of the bill of materials that Odoo would use, each with its quantity for one kit.
@@ -172,20 +222,42 @@ impl Session<'_> {
             ["product_tmpl_id.product_variant_ids", "in", [product]],
             ["product_id", "in", [product, false]],
         ]);
-        let query =
-            json!({"domain": domain, "fields": ["product_qty"], "order": "sequence, product_id, id", "limit": 1});
-        let bills = records(self.api.call_read_only("mrp.bom", "search_read", &query).await?, "mrp.bom")?;
-        let Some(kits) = bills.first().and_then(|bill| value::quantity(bill, "product_qty")) else {
+        let query = json!({"domain": domain, "fields": ["product_qty"], "order": "sequence, product_id, id", "limit": 1});
+        let bills = records(
+            self.api
+                .call_read_only("mrp.bom", "search_read", &query)
+                .await?,
+            "mrp.bom",
+        )?;
+        let Some(kits) = bills
+            .first()
+            .and_then(|bill| value::quantity(bill, "product_qty"))
+        else {
             return Ok(Vec::new());
         };
         let domain = json!([
             ["bom_id", "in", ids(&bills)],
             "|",
             ["bom_product_template_attribute_value_ids", "=", false],
-            ["bom_product_template_attribute_value_ids.ptav_product_variant_ids", "in", [product]],
+            [
+                "bom_product_template_attribute_value_ids.ptav_product_variant_ids",
+                "in",
+                [product]
+            ],
         ]);
-        let lines = self.api.search("mrp.bom.line", domain, &["product_id", "product_qty", "child_bom_id"]).await?;
-        let with_qty = |line: Json| value::quantity(&line, "product_qty")?.checked_div(kits).map(|qty| (line, qty));
+        let lines = self
+            .api
+            .search(
+                "mrp.bom.line",
+                domain,
+                &["product_id", "product_qty", "child_bom_id"],
+            )
+            .await?;
+        let with_qty = |line: Json| {
+            value::quantity(&line, "product_qty")?
+                .checked_div(kits)
+                .map(|qty| (line, qty))
+        };
         Ok(lines.into_iter().filter_map(with_qty).collect())
     }
 }
@@ -209,9 +281,20 @@ fn covered_lines<'a>(
             ));
         }
         Set::Kit(components) => {
-            let is_component = |part: &OrderLine| product(part).is_some_and(|id| components.contains_key(&id));
-            let lists_contents = parts.iter().any(|part| is_component(part) || !costs_extra(part));
-            for (id, Component { name, qty, is_expected }) in components {
+            let is_component =
+                |part: &OrderLine| product(part).is_some_and(|id| components.contains_key(&id));
+            let lists_contents = parts
+                .iter()
+                .any(|part| is_component(part) || !costs_extra(part));
+            for (
+                id,
+                Component {
+                    name,
+                    qty,
+                    is_expected,
+                },
+            ) in components
+            {
                 let mut same = parts.iter().filter(|part| product(part) == Some(*id));
                 let ordered: Decimal = same.clone().map(|part| part.qty).sum();
                 let in_kits = (qty * line.qty).round_dp(6).normalize();
@@ -232,5 +315,7 @@ fn covered_lines<'a>(
         }
     }
     let ids: Option<Vec<String>> = parts.iter().map(|part| part.line_id.clone()).collect();
-    ids.ok_or_else(|| "the ERP ships this set as a whole, for which each of its parts needs a lineId".to_owned())
+    ids.ok_or_else(|| {
+        "the ERP ships this set as a whole, for which each of its parts needs a lineId".to_owned()
+    })
 }

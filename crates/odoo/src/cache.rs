@@ -44,16 +44,25 @@ pub(super) struct Cache {
 impl Cache {
     /// A view that has only what is stored from now on.
     pub(super) fn fresh(&self) -> Cache {
-        Cache { not_before: Some(Instant::now()), ..self.clone() }
+        Cache {
+            not_before: Some(Instant::now()),
+            ..self.clone()
+        }
     }
 
     pub(super) fn get(&self, key: &str) -> Option<Json> {
-        self.entries().get(key).filter(|(stored, _)| self.is_valid(*stored)).map(|(_, value)| value.clone())
+        self.entries()
+            .get(key)
+            .filter(|(stored, _)| self.is_valid(*stored))
+            .map(|(_, value)| value.clone())
     }
 
     /// Like [`Cache::get`], for an entry that may be used only once.
     pub(super) fn take(&self, key: &str) -> Option<Json> {
-        self.entries().remove(key).filter(|(stored, _)| self.is_valid(*stored)).map(|(_, value)| value)
+        self.entries()
+            .remove(key)
+            .filter(|(stored, _)| self.is_valid(*stored))
+            .map(|(_, value)| value)
     }
 
     pub(super) fn put(&self, key: String, value: Json) {

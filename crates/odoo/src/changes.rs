@@ -53,30 +53,64 @@ impl Session<'_> {
             changed,
             "|",
             ["picking_ids", "any", [changed]],
-            ["name", "in", self.with_changed_books(&changed, sees_payments).await?],
+            [
+                "name",
+                "in",
+                self.with_changed_books(&changed, sees_payments).await?
+            ],
         ]);
         let (rows, erp_time) = self.read_sales(&domain, Some(PAGE)).await?;
-        Ok(Changes::page(&rows, self.our_sales(&rows, sees_payments).await?, erp_time))
+        Ok(Changes::page(
+            &rows,
+            self.our_sales(&rows, sees_payments).await?,
+            erp_time,
+        ))
     }
 
     pub(super) async fn sales(&self, references: &[String]) -> Result<Vec<ChangedSale>, Failure> {
-        let (rows, _) = self.read_sales(&json!([["origin", "in", references]]), None).await?;
+        let (rows, _) = self
+            .read_sales(&json!([["origin", "in", references]]), None)
+            .await?;
         self.our_sales(&rows, self.sees_payments().await?).await
     }
 
     /// The names of the sales whose documents or payments have changed. Odoo does not date a sale
     /// anew for that, and knows no link from it to a payment, or to a credit note without its goods.
-    async fn with_changed_books(&self, changed: &Value, sees_payments: bool) -> Result<BTreeSet<String>, Failure> {
+    async fn with_changed_books(
+        &self,
+        changed: &Value,
+        sees_payments: bool,
+    ) -> Result<BTreeSet<String>, Failure> {
         let newest = async |model: &str, kind: Value, field: &str| {
             let domain = json!([changed, kind, [field, "!=", false]]);
             let query = json!({"domain": domain, "fields": [field], "order": "write_date desc", "limit": MAX_BOOKINGS});
-            api::records(self.api.call_read_only(model, "search_read", &query).await?, model)
+            api::records(
+                self.api
+                    .call_read_only(model, "search_read", &query)
+                    .await?,
+                model,
+            )
         };
-        let documents = newest(DOCUMENT, json!(["move_type", "in", CUSTOMER_DOCUMENTS]), "invoice_origin").await?;
-        let mut names: BTreeSet<String> = documents.iter().flat_map(books::origins).map(str::to_owned).collect();
+        let documents = newest(
+            DOCUMENT,
+            json!(["move_type", "in", CUSTOMER_DOCUMENTS]),
+            "invoice_origin",
+        )
+        .await?;
+        let mut names: BTreeSet<String> = documents
+            .iter()
+            .flat_map(books::origins)
+            .map(str::to_owned)
+            .collect();
         if sees_payments {
-            let payments = newest(PAYMENT, json!(["partner_type", "=", "customer"]), "memo").await?;
-            names.extend(payments.iter().flat_map(payments::sale_names).map(str::to_owned));
+            let payments =
+                newest(PAYMENT, json!(["partner_type", "=", "customer"]), "memo").await?;
+            names.extend(
+                payments
+                    .iter()
+                    .flat_map(payments::sale_names)
+                    .map(str::to_owned),
+            );
         }
         Ok(names)
     }
@@ -102,7 +136,11 @@ impl Session<'_> {
         self.read_nested(SALE, domain, &sale, limit).await
     }
 
-    async fn our_sales(&self, rows: &[Json], sees_payments: bool) -> Result<Vec<ChangedSale>, Failure> {
+    async fn our_sales(
+        &self,
+        rows: &[Json],
+        sees_payments: bool,
+    ) -> Result<Vec<ChangedSale>, Failure> {
         let names = self.names_of(SALE, &ids(rows)).await?;
         // A copy of the sale, or another tenant's sale, can have the same origin.
         let is_ours = |row: &&Json| {
@@ -113,14 +151,24 @@ impl Session<'_> {
         if ours.is_empty() {
             return Ok(Vec::new());
         }
-        let line_ids: Vec<i64> = ours.iter().flat_map(|row| ids(records(row, "order_line"))).collect();
+        let line_ids: Vec<i64> = ours
+            .iter()
+            .flat_map(|row| ids(records(row, "order_line")))
+            .collect();
         let details = Details {
             documents: self.documents_of(&ours).await?,
-            payments: if sees_payments { Some(self.payments_of(&ours).await?) } else { None },
+            payments: if sees_payments {
+                Some(self.payments_of(&ours).await?)
+            } else {
+                None
+            },
             line_names: self.names_of(SALE_LINE, &line_ids).await?,
             units: Units::all(self).await?,
         };
-        Ok(ours.into_iter().map(|sale| self.changed_sale(sale, &details)).collect())
+        Ok(ours
+            .into_iter()
+            .map(|sale| self.changed_sale(sale, &details))
+            .collect())
     }
 
     fn changed_sale(&self, sale: &Json, details: &Details) -> ChangedSale {
@@ -130,19 +178,36 @@ impl Session<'_> {
         let books = invoicing.books();
         let sold_line = |line: &Json| {
             let sold = transfers.sold_line(line, &details.units)?;
-            let name = details.line_names.text(&sold.id.to_string()).unwrap_or_default();
-            Some(SoldLine { line_id: ExternalId::part_after(name, &[self.tenant, "line", reference]), ..sold })
+            let name = details
+                .line_names
+                .text(&sold.id.to_string())
+                .unwrap_or_default();
+            Some(SoldLine {
+                line_id: ExternalId::part_after(name, &[self.tenant, "line", reference]),
+                ..sold
+            })
         };
         ChangedSale {
             reference: reference.to_owned(),
             cancelled: state(sale) == "cancel",
             is_finished: transfers.is_finished(),
-            lines: records(sale, "order_line").iter().filter_map(sold_line).collect(),
-            returns: transfers.returns.iter().filter_map(|picking| picking.text("name")).map(str::to_owned).collect(),
+            lines: records(sale, "order_line")
+                .iter()
+                .filter_map(sold_line)
+                .collect(),
+            returns: transfers
+                .returns
+                .iter()
+                .filter_map(|picking| picking.text("name"))
+                .map(str::to_owned)
+                .collect(),
             dispatch: transfers.dispatch(self.options.sales.target),
             invoiced_on_release: invoicing.on_release(&books),
             books: Some(books),
-            payments: details.payments.as_ref().map(|all| all.of(sale, self.tenant, invoicing.customer())),
+            payments: details
+                .payments
+                .as_ref()
+                .map(|all| all.of(sale, self.tenant, invoicing.customer())),
             possible_duplicates: details
                 .payments
                 .as_ref()
@@ -160,12 +225,15 @@ impl Session<'_> {
         fields: &Value,
         limit: Option<usize>,
     ) -> Result<(Vec<Json>, Option<Timestamp>), Failure> {
-        let query =
-            json!({"domain": domain, "specification": fields, "order": "id", "limit": limit, "count_limit": limit});
+        let query = json!({"domain": domain, "specification": fields, "order": "id", "limit": limit, "count_limit": limit});
         let (response, erp_time) = self.read_dated(model, "web_search_read", &query).await?;
         match response.get("records").and_then(Json::as_array) {
-            Some(rows) if limit.is_none_or(|limit| rows.len() <= limit) => Ok((rows.to_vec(), erp_time)),
-            _ => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),
+            Some(rows) if limit.is_none_or(|limit| rows.len() <= limit) => {
+                Ok((rows.to_vec(), erp_time))
+            }
+            _ => Err(Failure::NotDelivered(format!(
+                "the ERP's response is not a list of {model}"
+            ))),
         }
     }
 
@@ -174,19 +242,33 @@ impl Session<'_> {
         let place = json!({"fields": {"usage": {}}});
         let mut fields = json!({"name": {}, "state": {}, "note": {}, "date_done": {}, "location_id": place, "location_dest_id": place});
         let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
-        if self.read_dated("stock.picking", "fields_get", &query).await?.0.get("carrier_id").is_some() {
+        if self
+            .read_dated("stock.picking", "fields_get", &query)
+            .await?
+            .0
+            .get("carrier_id")
+            .is_some()
+        {
             fields["carrier_id"] = json!({"fields": {"name": {}}});
-            (fields["carrier_tracking_ref"], fields["carrier_tracking_url"]) = (json!({}), json!({}));
+            (
+                fields["carrier_tracking_ref"],
+                fields["carrier_tracking_url"],
+            ) = (json!({}), json!({}));
         }
         Ok(fields)
     }
 
-    async fn read_dated(&self, model: &str, method: &str, query: &Value) -> Result<(Json, Option<Timestamp>), Failure> {
+    async fn read_dated(
+        &self,
+        model: &str,
+        method: &str,
+        query: &Value,
+    ) -> Result<(Json, Option<Timestamp>), Failure> {
         match self.api.call_dated(model, method, query).await? {
             (Reply::Done(response), erp_time) => Ok((response, erp_time)),
-            (Reply::Rejected(message), _) => {
-                Err(Failure::Misconfigured(format!("could not read {model} from the ERP: {message}")))
-            }
+            (Reply::Rejected(message), _) => Err(Failure::Misconfigured(format!(
+                "could not read {model} from the ERP: {message}"
+            ))),
         }
     }
 }

@@ -12,22 +12,33 @@ use super::{SALE, Session};
 const ALL_SALES: &str = "sales_team.group_sale_salesman_all_leads";
 
 /// The models that the API user must be able to create, and the group that allows it.
-const RIGHTS: [(&str, &str); 2] = [(SALE, ALL_SALES), ("res.partner", "base.group_partner_manager")];
+const RIGHTS: [(&str, &str); 2] = [
+    (SALE, ALL_SALES),
+    ("res.partner", "base.group_partner_manager"),
+];
 
 /// Fields that are readable only with a complete setup, and the advice if they are not.
 const REQUIRED_FIELDS: [(&str, &[&str], &str); 2] = [
     // Odoo reads it when it stores a customer's address.
-    ("res.partner", &["credit_limit"], "add the group account.group_account_invoice to the API user"),
-    (SALE, &["picking_ids"], "install the Inventory app, which tracks shipments"),
+    (
+        "res.partner",
+        &["credit_limit"],
+        "add the group account.group_account_invoice to the API user",
+    ),
+    (
+        SALE,
+        &["picking_ids"],
+        "install the Inventory app, which tracks shipments",
+    ),
 ];
 
 impl Session<'_> {
     /// Verifies the connection, the permissions and the master data, and describes the instance.
     pub(super) async fn check_connection(&self) -> Result<String, Failure> {
         let version = self.api.version().await.map_err(|failure| match failure {
-            Failure::NotDelivered(detail) => {
-                Failure::NotDelivered(format!("{detail} (the URL must be that of Odoo's web interface)"))
-            }
+            Failure::NotDelivered(detail) => Failure::NotDelivered(format!(
+                "{detail} (the URL must be that of Odoo's web interface)"
+            )),
             other => other,
         })?;
         self.check_rights().await?;
@@ -36,16 +47,30 @@ impl Session<'_> {
         self.check_setup().await?;
         let company = self.company().await?;
         let name = company.text("name").unwrap_or_default();
-        Ok(format!("{version} is reachable: {name}, and the key may write orders"))
+        Ok(format!(
+            "{version} is reachable: {name}, and the key may write orders"
+        ))
     }
 
     async fn check_sender(&self) -> Result<(), Failure> {
         if !self.api.needs_sender().await? {
             return Ok(());
         }
-        let user = self.api.call_read_only("res.users", "context_get", &json!({})).await?.done("the API user")?;
-        let with_address = json!([["id", "=", value::id(&user, &["uid"])], ["email", "!=", false]]);
-        if self.api.search("res.users", with_address, &["id"]).await?.is_empty() {
+        let user = self
+            .api
+            .call_read_only("res.users", "context_get", &json!({}))
+            .await?
+            .done("the API user")?;
+        let with_address = json!([
+            ["id", "=", value::id(&user, &["uid"])],
+            ["email", "!=", false]
+        ]);
+        if self
+            .api
+            .search("res.users", with_address, &["id"])
+            .await?
+            .is_empty()
+        {
             let text = "Odoo would reject the notes about payments and edits; give the API user an e-mail address";
             return Err(Failure::Misconfigured(text.to_owned()));
         }
@@ -53,8 +78,16 @@ impl Session<'_> {
     }
 
     /// A missing accounting permission is a conflict of this message only, so orders continue.
-    pub(super) async fn check_accounting_right(&self, model: &str, what: &str) -> Result<(), Failure> {
-        match self.api.call_read_only(model, "has_access", &json!({"operation": "create"})).await? {
+    pub(super) async fn check_accounting_right(
+        &self,
+        model: &str,
+        what: &str,
+    ) -> Result<(), Failure> {
+        match self
+            .api
+            .call_read_only(model, "has_access", &json!({"operation": "create"}))
+            .await?
+        {
             Reply::Done(Json::Bool(false)) => Err(Failure::Conflict(format!(
                 "the API user may not write {what}; add the group account.group_account_invoice to it, and retry"
             ))),
@@ -67,9 +100,14 @@ impl Session<'_> {
     pub(super) async fn check_rights(&self) -> Result<(), Failure> {
         let missing = |text: String| Err(Failure::Misconfigured(text));
         for (model, group) in RIGHTS {
-            let reply = self.api.call_read_only(model, "has_access", &json!({"operation": "create"})).await?;
+            let reply = self
+                .api
+                .call_read_only(model, "has_access", &json!({"operation": "create"}))
+                .await?;
             if reply == Reply::Done(Json::Bool(false)) {
-                return missing(format!("the API user may not create {model}; add the group {group} to it"));
+                return missing(format!(
+                    "the API user may not create {model}; add the group {group} to it"
+                ));
             }
         }
         for (model, fields, advice) in REQUIRED_FIELDS {
@@ -87,7 +125,8 @@ impl Session<'_> {
     /// Verifies that the API user has [`ALL_SALES`].
     pub(super) async fn check_sees_all_sales(&self) -> Result<(), Failure> {
         if self.has_group(ALL_SALES).await? == Some(false) {
-            let text = format!("the API user sees only its own sales; add the group {ALL_SALES} to it");
+            let text =
+                format!("the API user sees only its own sales; add the group {ALL_SALES} to it");
             return Err(Failure::Misconfigured(text));
         }
         Ok(())
@@ -95,13 +134,23 @@ impl Session<'_> {
 
     /// Whether the API user has a group, if Odoo tells.
     pub(super) async fn has_group(&self, group: &str) -> Result<Option<bool>, Failure> {
-        let Reply::Done(user) = self.api.call_read_only("res.users", "context_get", &json!({})).await? else {
+        let Reply::Done(user) = self
+            .api
+            .call_read_only("res.users", "context_get", &json!({}))
+            .await?
+        else {
             return Ok(None);
         };
         let query = json!({"ids": [value::id(&user, &["uid"])], "group_ext_id": group});
-        Ok(match self.api.call_read_only("res.users", "has_group", &query).await? {
-            Reply::Done(has) => has.as_bool(),
-            Reply::Rejected(_) => None,
-        })
+        Ok(
+            match self
+                .api
+                .call_read_only("res.users", "has_group", &query)
+                .await?
+            {
+                Reply::Done(has) => has.as_bool(),
+                Reply::Rejected(_) => None,
+            },
+        )
     }
 }

@@ -26,15 +26,22 @@ impl Session<'_> {
     ) -> Result<Option<String>, Failure> {
         if self.options.sales.target_of(is_held) == Target::Confirmed && is_draft(&sale) {
             // Odoo rejects this if someone else has just confirmed it, so read the state back.
-            let reply = self.api.call(SALE, "action_confirm", &json!({"ids": [id]})).await?;
+            let reply = self
+                .api
+                .call(SALE, "action_confirm", &json!({"ids": [id]}))
+                .await?;
             sale = self.read_with_deliveries(id).await?;
             if is_draft(&sale) {
                 let reason = rejection_reason(reply)?;
                 let name = sale::name(&sale).unwrap_or_default();
                 return Err(if MAY_BE_CONFIRMED.contains(&delivery.number) {
-                    Failure::Unknown(format!("the ERP still shows a draft after the confirmation: {reason}"))
+                    Failure::Unknown(format!(
+                        "the ERP still shows a draft after the confirmation: {reason}"
+                    ))
                 } else {
-                    Failure::Conflict(format!("the ERP has the sale ({name}) and does not confirm it: {reason}"))
+                    Failure::Conflict(format!(
+                        "the ERP has the sale ({name}) and does not confirm it: {reason}"
+                    ))
                 });
             }
         } else if state(&sale) == "sale" && instructions(order).is_some() {

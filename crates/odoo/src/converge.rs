@@ -50,9 +50,18 @@ struct Goal<'a> {
 
 impl<'a> Goal<'a> {
     fn of(delivery: &'a Outgoing) -> Result<Goal<'a>, Failure> {
-        let ledger = delivery.ledger.as_deref().cloned().map_or_else(|| stated_ledger(delivery), Ok)?;
+        let ledger = delivery
+            .ledger
+            .as_deref()
+            .cloned()
+            .map_or_else(|| stated_ledger(delivery), Ok)?;
         let previous = delivery.content.previous.clone().map(restated);
-        Ok(Goal { delivery, order: restated(ledger.order.clone()), ledger, previous })
+        Ok(Goal {
+            delivery,
+            order: restated(ledger.order.clone()),
+            ledger,
+            previous,
+        })
     }
 
     fn is(&self, message_type: MessageType) -> bool {
@@ -72,7 +81,9 @@ impl<'a> Goal<'a> {
     fn keeps_price(&self, line: &OrderLine) -> bool {
         let figures = |line: &OrderLine| (line.qty, line.unit_price, line.total);
         let mut before = self.previous.iter().flat_map(|previous| &previous.items);
-        before.any(|old| old.line_id == line.line_id && old.name == line.name && figures(old) == figures(line))
+        before.any(|old| {
+            old.line_id == line.line_id && old.name == line.name && figures(old) == figures(line)
+        })
     }
 
     /// The refund that the message creates or withdraws.
@@ -82,7 +93,9 @@ impl<'a> Goal<'a> {
 
     /// That refund, if the ledger has a credit for it.
     fn own_credit(&self) -> Option<&RefundEntry> {
-        self.ledger.refund(self.refund_id()?).filter(|entry| entry.credit().is_some())
+        self.ledger
+            .refund(self.refund_id()?)
+            .filter(|entry| entry.credit().is_some())
     }
 
     /// The shop and Odoo round each document on its own, so amounts this close count as equal.
@@ -103,13 +116,25 @@ fn stated_ledger(delivery: &Outgoing) -> Result<Ledger, Failure> {
             returns: Vec::new(),
             assumed_unshipped: Vec::new(),
         };
-        RefundEntry { id, refund: credit.clone(), split }
+        RefundEntry {
+            id,
+            refund: credit.clone(),
+            split,
+        }
     };
     let mut ledger = Ledger::new(delivery.order()?);
-    ledger.refunds.extend(content.earlier_refunds.iter().flatten().map(|credit| entry(None, credit)));
+    ledger.refunds.extend(
+        content
+            .earlier_refunds
+            .iter()
+            .flatten()
+            .map(|credit| entry(None, credit)),
+    );
     ledger.awaits_payment &= !content.releases_hold;
     match (delivery.message_type, &content.refund) {
-        (MessageType::RefundCreated, Some(credit)) => ledger.refunds.push(entry(content.refund_id.clone(), credit)),
+        (MessageType::RefundCreated, Some(credit)) => ledger
+            .refunds
+            .push(entry(content.refund_id.clone(), credit)),
         (MessageType::OrderReopened, _) => ledger.awaits_payment = content.held,
         _ => {}
     }
@@ -131,7 +156,12 @@ impl Problems {
     /// recorded too, because it would hold up the order's later messages.
     fn catch<T>(&mut self, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
         match result {
-            Err(failure) if matches!(failure.kind(), FailureKind::Rejected | FailureKind::Conflict) => {
+            Err(failure)
+                if matches!(
+                    failure.kind(),
+                    FailureKind::Rejected | FailureKind::Conflict
+                ) =>
+            {
                 self.add(failure.to_string());
                 Ok(None)
             }
@@ -166,25 +196,37 @@ impl Session<'_> {
         // Last, so that finding a refund's credit note proves the other steps.
         let credited = self.follow_credits(&goal, &sale, &mut problems).await;
         // A refund keeps its kind of failure, so that the desk can offer a mapping and a retry.
-        let receipt = if delivery.message_type.is_refund() { Some(credited?) } else { problems.catch(credited)? };
+        let receipt = if delivery.message_type.is_refund() {
+            Some(credited?)
+        } else {
+            problems.catch(credited)?
+        };
         if goal.is(MessageType::RefundWithdrawn) {
             self.check_payout(&goal, &sale, &mut problems).await?;
         }
 
         let problem = problems.text();
         // Goods that differ fail no message: the poll reports them, and sees when they are put right.
-        for difference in self.positions(&goal, &sale).await?.iter().filter_map(lines::difference) {
+        for difference in self
+            .positions(&goal, &sale)
+            .await?
+            .iter()
+            .filter_map(lines::difference)
+        {
             problems.add(difference);
         }
         let warning = problems.text();
         if warning.is_some() || goal.covers_all_lines() {
-            self.warn(sale.open_deliveries(), Warning::Differs, warning.as_deref()).await?;
+            self.warn(sale.open_deliveries(), Warning::Differs, warning.as_deref())
+                .await?;
         }
         self.log_change(&goal, &sale, problem.as_deref()).await?;
         match (problem, receipt) {
             (Some(problem), _) => Err(Failure::Rejected(problem)),
             (None, Some(receipt)) if goal.is(MessageType::RefundCreated) => Ok(receipt),
-            (None, _) => Ok(Receipt::created(goal.reopens().then(|| sale.name().to_owned()))),
+            (None, _) => Ok(Receipt::created(
+                goal.reopens().then(|| sale.name().to_owned()),
+            )),
         }
     }
 
@@ -195,7 +237,8 @@ impl Session<'_> {
         }
         let goal = Goal::of(delivery)?;
         let mut problems = Problems::default();
-        self.follow_goods(&goal, &mut self.sale_of(&goal).await?, &mut problems).await?;
+        self.follow_goods(&goal, &mut self.sale_of(&goal).await?, &mut problems)
+            .await?;
         // The message that began a stop has reported its problems.
         let problem = problems.text().filter(|_| goal.ledger.stop().is_none());
         problem.map_or(Ok(()), |problem| Err(Failure::Conflict(problem)))
@@ -205,7 +248,10 @@ impl Session<'_> {
         if goal.own_credit().is_some() {
             self.check_may_credit().await?;
         }
-        let id = self.id_of(&goal.delivery.reference).await?.ok_or_else(gone)?;
+        let id = self
+            .id_of(&goal.delivery.reference)
+            .await?
+            .ok_or_else(gone)?;
         let mut sale = self.read_sale(id, &goal.delivery.reference).await?;
         sale.books = self.read_books(goal, &sale).await?;
         Ok(sale)
@@ -214,15 +260,25 @@ impl Session<'_> {
     /// Resets a cancelled sale to a quotation.
     async fn reopen(&self, goal: &Goal<'_>, sale: &mut Sale) -> Result<(), Failure> {
         if sale.is_cancelled() {
-            self.press(SALE, "action_draft", &[sale.id], "reopen the sale").await?;
+            self.press(SALE, "action_draft", &[sale.id], "reopen the sale")
+                .await?;
             self.refresh(goal, sale).await?;
         }
-        if sale.is_cancelled() { Err(not_visible()) } else { Ok(()) }
+        if sale.is_cancelled() {
+            Err(not_visible())
+        } else {
+            Ok(())
+        }
     }
 
     /// Makes the lines and the open deliveries those of the ledger. A cancelled sale stays as it is:
     /// the poll follows or reports its cancellation.
-    async fn follow_goods(&self, goal: &Goal<'_>, sale: &mut Sale, problems: &mut Problems) -> Result<(), Failure> {
+    async fn follow_goods(
+        &self,
+        goal: &Goal<'_>,
+        sale: &mut Sale,
+        problems: &mut Problems,
+    ) -> Result<(), Failure> {
         if sale.is_cancelled() {
             return Ok(());
         }
@@ -233,7 +289,15 @@ impl Session<'_> {
             // More goods on a finished sale have made a new delivery.
             return problems.catch(self.follow_stop(goal, sale).await).map(drop);
         }
-        let confirmed = self.confirm(sale.id, sale.record.clone(), goal.delivery, &goal.order, false).await;
+        let confirmed = self
+            .confirm(
+                sale.id,
+                sale.record.clone(),
+                goal.delivery,
+                &goal.order,
+                false,
+            )
+            .await;
         let is_confirmed = problems.catch(confirmed)?.is_some();
         let was_draft = is_draft(&sale.record);
         if was_draft {
@@ -246,7 +310,8 @@ impl Session<'_> {
             problems.catch(self.write_quantities(goal, sale, true).await)?;
         }
         if is_written && is_confirmed && sale.is_stopped() {
-            self.warn(sale.deliveries.iter().collect(), Warning::Stopped, None).await?;
+            self.warn(sale.deliveries.iter().collect(), Warning::Stopped, None)
+                .await?;
             self.refresh_deliveries(sale).await?;
         }
         Ok(())

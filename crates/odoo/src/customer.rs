@@ -21,7 +21,16 @@ use super::{Session, html, is_transient, linked_id, rejected_if_final};
 const MODEL: &str = "res.partner";
 
 /// The fields that decide whether a contact is an order's address.
-const FIELDS: &[&str] = &["name", "street", "street2", "zip", "city", "country_code", "email", "phone"];
+const FIELDS: &[&str] = &[
+    "name",
+    "street",
+    "street2",
+    "zip",
+    "city",
+    "country_code",
+    "email",
+    "phone",
+];
 
 const STATE: &str = "state_id/.id";
 
@@ -59,20 +68,41 @@ impl Session<'_> {
             (self.load_contact(row, delivery).await?, true)
         };
         let Some((billing, shipping)) = billing.or(shipping).zip(shipping.or(billing)) else {
-            return Ok(Buyer { customer, invoice: None, delivery: None });
+            return Ok(Buyer {
+                customer,
+                invoice: None,
+                delivery: None,
+            });
         };
-        let known =
-            self.api.search(MODEL, json!([["id", "child_of", customer]]), &[FIELDS, &["state_id"]].concat()).await?;
-        let family = Family { customer, known: &known, order };
+        let known = self
+            .api
+            .search(
+                MODEL,
+                json!([["id", "child_of", customer]]),
+                &[FIELDS, &["state_id"]].concat(),
+            )
+            .await?;
+        let family = Family {
+            customer,
+            known: &known,
+            order,
+        };
         // An invoice or delivery contact would become the default for the staff's own sales.
         let kind = |kind| if is_ours { kind } else { "other" };
-        let invoice = self.address(&family, billing, kind("invoice"), delivery).await?;
+        let invoice = self
+            .address(&family, billing, kind("invoice"), delivery)
+            .await?;
         let ship_to = if family.columns(shipping) == family.columns(billing) {
             invoice
         } else {
-            self.address(&family, shipping, kind("delivery"), delivery).await?
+            self.address(&family, shipping, kind("delivery"), delivery)
+                .await?
         };
-        Ok(Buyer { customer, invoice: Some(invoice), delivery: Some(ship_to) })
+        Ok(Buyer {
+            customer,
+            invoice: Some(invoice),
+            delivery: Some(ship_to),
+        })
     }
 
     /// The external id for a new customer. The format must never change.
@@ -81,7 +111,11 @@ impl Session<'_> {
         if let Some(account) = returning_customer(order) {
             // Customer ids are unique only within a channel.
             let mut parts = vec![tenant, "customer", order.channel_or_empty(), account];
-            parts.extend(vat_number(order).into_iter().flat_map(|number| ["vat", number]));
+            parts.extend(
+                vat_number(order)
+                    .into_iter()
+                    .flat_map(|number| ["vat", number]),
+            );
             return ExternalId::of(&parts);
         }
         match (vat_key(order), email(order)) {
@@ -96,11 +130,23 @@ impl Session<'_> {
 
     /// The existing customer, and whether this tenant has created it. Of several, that with `own_id`
     /// or else the oldest is taken.
-    async fn find_customer(&self, order: &Order, own_id: &ExternalId) -> Result<Option<(i64, bool)>, Failure> {
+    async fn find_customer(
+        &self,
+        order: &Order,
+        own_id: &ExternalId,
+    ) -> Result<Option<(i64, bool)>, Failure> {
         let (candidates, accepts_any) = if let Some(number) = vat_key(order) {
             // Odoo stores some numbers with punctuation.
-            let pattern: String = number.chars().flat_map(|character| [character, '%']).collect();
-            let domain = json!([["vat", "=ilike", pattern], "|", ["parent_id", "=", false], ["is_company", "=", true]]);
+            let pattern: String = number
+                .chars()
+                .flat_map(|character| [character, '%'])
+                .collect();
+            let domain = json!([
+                ["vat", "=ilike", pattern],
+                "|",
+                ["parent_id", "=", false],
+                ["is_company", "=", true]
+            ]);
             let mut rows = self.api.search(MODEL, domain, &["vat"]).await?;
             rows.retain(|row| row.text("vat").is_some_and(|vat| compact(vat) == number));
             (rows, true)
@@ -108,13 +154,20 @@ impl Session<'_> {
             // A private order must not be invoiced to the buyer's company, nor the reverse.
             let company = company(order);
             let domain = json!([["email_normalized", "=", email], ["parent_id", "=", false]]);
-            let mut rows = self.api.search(MODEL, domain, &["name", "is_company"]).await?;
+            let mut rows = self
+                .api
+                .search(MODEL, domain, &["name", "is_company"])
+                .await?;
             let has_flag = !rows.is_empty() && self.api.keeps_company_flag().await?;
             if has_flag {
-                rows.retain(|row| row.get("is_company").and_then(Json::as_bool) == Some(company.is_some()));
+                rows.retain(|row| {
+                    row.get("is_company").and_then(Json::as_bool) == Some(company.is_some())
+                });
             }
             if company.is_some() || !has_flag {
-                rows.retain(|row| row.text("name").map(normalized) == Some(normalized(&customer_name(order))));
+                rows.retain(|row| {
+                    row.text("name").map(normalized) == Some(normalized(&customer_name(order)))
+                });
             }
             (rows, self.options.match_email == EmailMatch::All)
         } else {
@@ -122,10 +175,15 @@ impl Session<'_> {
         };
         let ids = ids(&candidates);
         let names = self.names_of(MODEL, &ids).await?;
-        let is_ours =
-            |id: i64| names.text(&id.to_string()).is_some_and(|name| ExternalId::is_of_tenant(name, self.tenant));
+        let is_ours = |id: i64| {
+            names
+                .text(&id.to_string())
+                .is_some_and(|name| ExternalId::is_of_tenant(name, self.tenant))
+        };
         let accepted = ids.into_iter().filter(|id| accepts_any || is_ours(*id));
-        Ok(accepted.min_by_key(|id| (!is_named(&names, *id, own_id), *id)).map(|id| (id, is_ours(id))))
+        Ok(accepted
+            .min_by_key(|id| (!is_named(&names, *id, own_id), *id))
+            .map(|id| (id, is_ours(id))))
     }
 
     /// The contact that has this address, which is created if the customer has none.
@@ -142,19 +200,38 @@ impl Session<'_> {
         if let Some(id) = family.find(&columns).or_else(|| family.find(&plain)) {
             return Ok(id);
         }
-        columns.extend(self.language(family.order).await?.map(|code| ("lang", code)));
+        columns.extend(
+            self.language(family.order)
+                .await?
+                .map(|code| ("lang", code)),
+        );
         let parent = family.customer.to_string();
         let content = digest(plain.iter().flat_map(|(name, text)| [*name, text]));
         let load = async |id: ExternalId| {
-            let head = [("id", id.to_string()), ("parent_id/.id", parent.clone()), ("type", kind.to_owned())];
-            self.load_contact(head.into_iter().chain(columns.iter().cloned()).collect(), delivery).await
+            let head = [
+                ("id", id.to_string()),
+                ("parent_id/.id", parent.clone()),
+                ("type", kind.to_owned()),
+            ];
+            self.load_contact(
+                head.into_iter().chain(columns.iter().cloned()).collect(),
+                delivery,
+            )
+            .await
         };
         let id = load(ExternalId::of(&[self.tenant, "address", &parent, &content])).await?;
         if !ids(family.known).contains(&id) {
             return Ok(id);
         }
         // Staff have edited that contact, so it no longer is the order's address.
-        load(ExternalId::of(&[self.tenant, "address", &parent, &content, &delivery.reference])).await
+        load(ExternalId::of(&[
+            self.tenant,
+            "address",
+            &parent,
+            &content,
+            &delivery.reference,
+        ]))
+        .await
     }
 
     /// Moves the region from a contact's street lines to its state, if Odoo has that state.
@@ -162,7 +239,10 @@ impl Session<'_> {
         if let Some(state) = self.state_of(address).await? {
             let with_region = cells(address);
             row.retain(|cell| !with_region.contains(cell));
-            row.extend(cells(&Address { region: None, ..address.clone() }));
+            row.extend(cells(&Address {
+                region: None,
+                ..address.clone()
+            }));
             row.push((STATE, state.to_string()));
         }
         Ok(row)
@@ -171,7 +251,10 @@ impl Session<'_> {
     /// Creates a contact unless its external id exists, and returns its id.
     async fn load_contact(&self, mut row: Row, delivery: &Outgoing) -> Result<i64, Failure> {
         let once = async |row: &Row| {
-            self.api.load(MODEL, std::slice::from_ref(row)).await.map_err(connector::http::nothing_changed)
+            self.api
+                .load(MODEL, std::slice::from_ref(row))
+                .await
+                .map_err(connector::http::nothing_changed)
         };
         let mut reply = once(&row).await;
         // An invalid VAT number must not fail the order, so retry without it; it is also in the
@@ -186,10 +269,13 @@ impl Session<'_> {
             reply = once(&row).await;
         }
         match reply? {
-            done @ Reply::Done(_) => done
-                .imported_id()
-                .ok_or_else(|| Failure::NotDelivered("the ERP did not return the customer's id".to_owned())),
-            Reply::Rejected(text) => Err(rejected_if_final(delivery, format!("the ERP rejected the customer: {text}"))),
+            done @ Reply::Done(_) => done.imported_id().ok_or_else(|| {
+                Failure::NotDelivered("the ERP did not return the customer's id".to_owned())
+            }),
+            Reply::Rejected(text) => Err(rejected_if_final(
+                delivery,
+                format!("the ERP rejected the customer: {text}"),
+            )),
         }
     }
 }
@@ -204,22 +290,34 @@ struct Family<'a> {
 impl Family<'_> {
     /// The customer's name in Odoo.
     fn name(&self) -> String {
-        let own = self.known.iter().find(|row| value::id(row, &["id"]) == Some(self.customer));
-        own.and_then(|row| row.text("name")).map_or_else(|| customer_name(self.order), str::to_owned)
+        let own = self
+            .known
+            .iter()
+            .find(|row| value::id(row, &["id"]) == Some(self.customer));
+        own.and_then(|row| row.text("name"))
+            .map_or_else(|| customer_name(self.order), str::to_owned)
     }
 
     /// The columns of the contact for an address. Invoices and carriers need e-mail and phone.
     fn columns(&self, address: &Address) -> Row {
         let name = self.addressee(address).map(|name| ("name", name));
-        name.into_iter().chain(cells(address)).chain(contact_details(self.order)).collect()
+        name.into_iter()
+            .chain(cells(address))
+            .chain(contact_details(self.order))
+            .collect()
     }
 
     /// Odoo prints the customer's name before a contact's, so the contact must not repeat it.
     fn addressee(&self, address: &Address) -> Option<String> {
         let printed = [Some(normalized(&self.name())), company(self.order)];
-        let names = [address.company.clone(), person([&address.first_name, &address.last_name])];
+        let names = [
+            address.company.clone(),
+            person([&address.first_name, &address.last_name]),
+        ];
         let names = names.iter().flatten().filter_map(|name| non_blank(name));
-        let names: Vec<&str> = names.filter(|name| !printed.contains(&Some(normalized(name)))).collect();
+        let names: Vec<&str> = names
+            .filter(|name| !printed.contains(&Some(normalized(name))))
+            .collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
 
@@ -227,8 +325,15 @@ impl Family<'_> {
     fn find(&self, columns: &Row) -> Option<i64> {
         let customer = normalized(&self.name());
         let agrees = |row: &Json, field: &str| {
-            let column = if field == "country_code" { "country_id" } else { field };
-            let wanted = columns.iter().find(|(name, _)| *name == column).map(|(_, text)| normalized(text));
+            let column = if field == "country_code" {
+                "country_id"
+            } else {
+                field
+            };
+            let wanted = columns
+                .iter()
+                .find(|(name, _)| *name == column)
+                .map(|(_, text)| normalized(text));
             let stored = row.text(field).and_then(non_blank).map(normalized);
             match (field, wanted) {
                 ("email" | "phone", None) => true,
@@ -236,21 +341,33 @@ impl Family<'_> {
                 (_, wanted) => stored == wanted,
             }
         };
-        let state = columns.iter().find(|(name, _)| *name == STATE).and_then(|(_, id)| id.parse().ok());
+        let state = columns
+            .iter()
+            .find(|(name, _)| *name == STATE)
+            .and_then(|(_, id)| id.parse().ok());
         let is_in_state = |row: &Json| state.is_none() || linked_id(row, "state_id") == state;
-        let matching =
-            self.known.iter().filter(|row| is_in_state(row) && FIELDS.iter().all(|field| agrees(row, field)));
+        let matching = self
+            .known
+            .iter()
+            .filter(|row| is_in_state(row) && FIELDS.iter().all(|field| agrees(row, field)));
         matching.filter_map(|row| value::id(row, &["id"])).min()
     }
 }
 
 /// A text for comparison, regardless of case and spacing.
 fn normalized(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+    text.split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .to_lowercase()
 }
 
 fn compact(vat_number: &str) -> String {
-    vat_number.chars().filter(char::is_ascii_alphanumeric).map(|character| character.to_ascii_uppercase()).collect()
+    vat_number
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .map(|character| character.to_ascii_uppercase())
+        .collect()
 }
 
 /// The buyer's VAT number without punctuation, if it can identify a company.
@@ -266,7 +383,12 @@ fn email(order: &Order) -> Option<String> {
 
 /// The normalised name of the buyer, if that is a company.
 fn company(order: &Order) -> Option<String> {
-    order.customer.as_ref()?.business.as_ref().map(|_| normalized(&customer_name(order)))
+    order
+        .customer
+        .as_ref()?
+        .business
+        .as_ref()
+        .map(|_| normalized(&customer_name(order)))
 }
 
 /// Keeps personal data out of external ids, which outlive an anonymised contact.
@@ -279,8 +401,16 @@ fn digest<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
 fn contact(order: &Order, id: &ExternalId, address: Option<&Address>) -> Row {
     // Names are mapped by `text::customer_name`, and `locale` by `language`. `guest` is not sent.
     let business = order.customer.as_ref().and_then(|customer| {
-        let Customer { guest: _, name: _, first_name: _, last_name: _, email: _, phone: _, locale: _, business } =
-            customer;
+        let Customer {
+            guest: _,
+            name: _,
+            first_name: _,
+            last_name: _,
+            email: _,
+            phone: _,
+            locale: _,
+            business,
+        } = customer;
         business.as_ref()
     });
     let columns = [
@@ -288,7 +418,14 @@ fn contact(order: &Order, id: &ExternalId, address: Option<&Address>) -> Row {
         ("type", Some("contact".to_owned())),
         ("is_company", business.map(|_| "1".to_owned())),
         ("name", Some(customer_name(order))),
-        ("ref", order.customer_id.as_deref().and_then(non_blank).map(str::to_owned)),
+        (
+            "ref",
+            order
+                .customer_id
+                .as_deref()
+                .and_then(non_blank)
+                .map(str::to_owned),
+        ),
         ("vat", vat_number(order).map(str::to_owned)),
         ("comment", business.and_then(numbers)),
     ];
@@ -303,16 +440,32 @@ fn contact(order: &Order, id: &ExternalId, address: Option<&Address>) -> Row {
 
 /// The customer's email and phone columns.
 fn contact_details(order: &Order) -> Row {
-    let Some(customer) = &order.customer else { return Row::new() };
+    let Some(customer) = &order.customer else {
+        return Row::new();
+    };
     let columns = [("email", &customer.email), ("phone", &customer.phone)];
-    columns.into_iter().filter_map(|(column, text)| Some((column, non_blank(text.as_deref()?)?.to_owned()))).collect()
+    columns
+        .into_iter()
+        .filter_map(|(column, text)| Some((column, non_blank(text.as_deref()?)?.to_owned())))
+        .collect()
 }
 
 /// The company's registration and tax numbers, for the contact's notes.
 fn numbers(business: &Business) -> Option<String> {
-    let Business { name: _, registration_number, tax_number, vat_number } = business;
-    let numbers = [("VAT number", vat_number), ("Tax number", tax_number), ("Company number", registration_number)];
-    let lines = numbers.iter().filter_map(|(name, number)| Some(format!("{name}: {}", non_blank(number.as_deref()?)?)));
+    let Business {
+        name: _,
+        registration_number,
+        tax_number,
+        vat_number,
+    } = business;
+    let numbers = [
+        ("VAT number", vat_number),
+        ("Tax number", tax_number),
+        ("Company number", registration_number),
+    ];
+    let lines = numbers
+        .iter()
+        .filter_map(|(name, number)| Some(format!("{name}: {}", non_blank(number.as_deref()?)?)));
     let lines = lines.collect::<Vec<_>>().join("\n");
     (!lines.is_empty()).then(|| html(&lines))
 }
@@ -332,9 +485,17 @@ fn cells(address: &Address) -> Row {
         // Mapped by `text::comment`.
         pickup_point_id: _,
     } = address;
-    let mut lines = lines.iter().chain(region).filter_map(|line| non_blank(line));
+    let mut lines = lines
+        .iter()
+        .chain(region)
+        .filter_map(|line| non_blank(line));
     let street = lines.next().unwrap_or_default().to_owned();
-    let text = |text: &Option<String>| text.as_deref().and_then(non_blank).unwrap_or_default().to_owned();
+    let text = |text: &Option<String>| {
+        text.as_deref()
+            .and_then(non_blank)
+            .unwrap_or_default()
+            .to_owned()
+    };
     let columns = [
         ("street", street),
         ("street2", lines.collect::<Vec<_>>().join(", ")),
@@ -342,5 +503,8 @@ fn cells(address: &Address) -> Row {
         ("city", text(city)),
         ("country_id", text(country)),
     ];
-    columns.into_iter().filter(|(_, text)| !text.is_empty()).collect()
+    columns
+        .into_iter()
+        .filter(|(_, text)| !text.is_empty())
+        .collect()
 }

@@ -16,7 +16,13 @@ pub(super) struct ExternalId(String);
 impl ExternalId {
     /// Joins the parts unambiguously. Bytes other than ASCII letters and digits become `_XX`.
     pub(super) fn of(parts: &[&str]) -> ExternalId {
-        ExternalId(parts.iter().map(|part| escaped(part)).collect::<Vec<_>>().join(SEPARATOR))
+        ExternalId(
+            parts
+                .iter()
+                .map(|part| escaped(part))
+                .collect::<Vec<_>>()
+                .join(SEPARATOR),
+        )
     }
 
     /// Whether a qualified external id, as Odoo returns it, is one of this tenant's.
@@ -26,7 +32,8 @@ impl ExternalId {
 
     /// The next part of a qualified external id that begins with `parts`.
     pub(super) fn part_after(qualified: &str, parts: &[&str]) -> Option<String> {
-        let escaped = qualified.strip_prefix(&ExternalId::of(&[parts, &[""]].concat()).to_string())?;
+        let escaped =
+            qualified.strip_prefix(&ExternalId::of(&[parts, &[""]].concat()).to_string())?;
         let mut pieces = escaped.split(SEPARATOR).next()?.split('_');
         let mut bytes = pieces.next()?.as_bytes().to_vec();
         for piece in pieces {
@@ -51,14 +58,15 @@ impl fmt::Display for ExternalId {
 }
 
 fn escaped(part: &str) -> String {
-    part.bytes().fold(String::with_capacity(part.len()), |mut text, byte| {
-        if byte.is_ascii_alphanumeric() {
-            text.push(byte.into());
-        } else {
-            write!(text, "_{byte:02X}").expect("a string takes any text");
-        }
-        text
-    })
+    part.bytes()
+        .fold(String::with_capacity(part.len()), |mut text, byte| {
+            if byte.is_ascii_alphanumeric() {
+                text.push(byte.into());
+            } else {
+                write!(text, "_{byte:02X}").expect("a string takes any text");
+            }
+            text
+        })
 }
 
 #[cfg(test)]
@@ -84,7 +92,10 @@ mod tests {
                 rest = &rest[3..];
             }
         }
-        parts.into_iter().map(|part| String::from_utf8(part).expect("it was text")).collect()
+        parts
+            .into_iter()
+            .map(|part| String::from_utf8(part).expect("it was text"))
+            .collect()
     }
 
     proptest! {

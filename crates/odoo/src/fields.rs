@@ -25,12 +25,18 @@ const REQUIRED: Fields = &[
          debit discount display_type journal_id matched_credit_ids move_id move_name name parent_state partner_id \
          payment_id price_total price_unit product_id quantity reconciled ref sale_line_ids statement_line_id tax_ids",
     ),
-    ("account.partial.reconcile", "credit_amount_currency credit_move_id debit_move_id"),
+    (
+        "account.partial.reconcile",
+        "credit_amount_currency credit_move_id debit_move_id",
+    ),
     (
         "account.payment",
         "amount currency_id date journal_id memo move_id name partner_id partner_type payment_type state",
     ),
-    ("account.tax", "amount amount_type name price_include type_tax_use"),
+    (
+        "account.tax",
+        "amount amount_type name price_include type_tax_use",
+    ),
     ("mail.message", "body message_type model res_id subtype_id"),
     ("product.pricelist", "currency_id name"),
     (
@@ -38,7 +44,10 @@ const REQUIRED: Fields = &[
         "default_code invoice_policy is_storable name outgoing_qty qty_available sale_ok taxes_id type uom_id \
          virtual_available",
     ),
-    ("res.company", "account_sale_tax_id country_code currency_id name tax_calculation_rounding_method"),
+    (
+        "res.company",
+        "account_sale_tax_id country_code currency_id name tax_calculation_rounding_method",
+    ),
     ("res.country", "code"),
     ("res.country.state", "code country_id name"),
     ("res.currency", "decimal_places"),
@@ -48,7 +57,10 @@ const REQUIRED: Fields = &[
         "city comment commercial_partner_id country_code country_id email email_normalized is_company lang \
          name parent_id phone ref state_id street street2 type vat zip",
     ),
-    ("sale.advance.payment.inv", "advance_payment_method sale_order_ids"),
+    (
+        "sale.advance.payment.inv",
+        "advance_payment_method sale_order_ids",
+    ),
     (
         "sale.order",
         "amount_total amount_untaxed client_order_ref company_id currency_id date_order delivery_status \
@@ -74,19 +86,35 @@ const REQUIRED: Fields = &[
     ("uom.uom", "factor parent_path"),
 ];
 
-const OF_CARRIERS: Fields =
-    &[("delivery.carrier", "name"), ("stock.picking", "carrier_id carrier_tracking_ref carrier_tracking_url")];
+const OF_CARRIERS: Fields = &[
+    ("delivery.carrier", "name"),
+    (
+        "stock.picking",
+        "carrier_id carrier_tracking_ref carrier_tracking_url",
+    ),
+];
 
 const OF_KITS: Fields = &[
-    ("mrp.bom", "product_id product_qty product_tmpl_id sequence type"),
-    ("mrp.bom.line", "bom_id bom_product_template_attribute_value_ids child_bom_id product_id product_qty"),
+    (
+        "mrp.bom",
+        "product_id product_qty product_tmpl_id sequence type",
+    ),
+    (
+        "mrp.bom.line",
+        "bom_id bom_product_template_attribute_value_ids child_bom_id product_id product_qty",
+    ),
     ("product.template", "product_variant_ids"),
-    ("product.template.attribute.value", "ptav_product_variant_ids"),
+    (
+        "product.template.attribute.value",
+        "ptav_product_variant_ids",
+    ),
 ];
 
 /// The model and field that show an optional app, and the fields that are then used.
-const OPTIONAL: [(&str, &str, Fields); 2] =
-    [(SALE, "carrier_id", OF_CARRIERS), ("product.product", "is_kits", OF_KITS)];
+const OPTIONAL: [(&str, &str, Fields); 2] = [
+    (SALE, "carrier_id", OF_CARRIERS),
+    ("product.product", "is_kits", OF_KITS),
+];
 
 impl Session<'_> {
     /// Fails with the fields that Odoo lacks, or hides from the API user.
@@ -99,11 +127,22 @@ impl Session<'_> {
         }
         let mut missing = Vec::new();
         for (model, fields) in used {
-            let names = self.api.own_names(model, fields.split(' ').collect()).await?;
+            let names = self
+                .api
+                .own_names(model, fields.split(' ').collect())
+                .await?;
             let query = json!({"allfields": names, "attributes": ["type"]});
-            let present = self.api.call_read_only(model, "fields_get", &query).await?.done(model)?;
-            missing
-                .extend(names.iter().filter(|name| present.get(name).is_none()).map(|name| format!("{model}.{name}")));
+            let present = self
+                .api
+                .call_read_only(model, "fields_get", &query)
+                .await?
+                .done(model)?;
+            missing.extend(
+                names
+                    .iter()
+                    .filter(|name| present.get(name).is_none())
+                    .map(|name| format!("{model}.{name}")),
+            );
         }
         if missing.is_empty() {
             return Ok(());

@@ -18,11 +18,19 @@ impl Session<'_> {
     /// The only fiscal position with the tax of an export or an intra-EU supply. `None` leaves the
     /// choice to Odoo.
     pub(super) async fn fiscal_position(&self, order: &Order) -> Result<Option<i64>, Failure> {
-        let is_exempt =
-            |line: &&OrderLine| line.taxes.iter().any(|tax| matches!(tax.category.as_deref(), Some(EXPORT | INTRA_EU)));
-        let Some(line) = order.items.iter().find(is_exempt) else { return Ok(None) };
+        let is_exempt = |line: &&OrderLine| {
+            line.taxes
+                .iter()
+                .any(|tax| matches!(tax.category.as_deref(), Some(EXPORT | INTRA_EU)))
+        };
+        let Some(line) = order.items.iter().find(is_exempt) else {
+            return Ok(None);
+        };
         let catalogue = Catalogue::fetch(&self.api).await?;
-        match TaxResolver::new(order, &catalogue.taxes, &self.options.sales.taxes).of_line(line)?.as_slice() {
+        match TaxResolver::new(order, &catalogue.taxes, &self.options.sales.taxes)
+            .of_line(line)?
+            .as_slice()
+        {
             [tax] => self.fiscal_position_of(tax.id).await,
             _ => Ok(None),
         }
@@ -30,9 +38,17 @@ impl Session<'_> {
 
     /// Names the chosen taxes of tax-free orders that lead to no fiscal position.
     pub(super) async fn fiscal_position_advice(&self) -> Result<Vec<String>, Failure> {
-        let exempt = self.options.sales.taxes.iter().filter(|Named(name, _)| matches!(tax::key(name), (Some(_), "0")));
+        let exempt = self
+            .options
+            .sales
+            .taxes
+            .iter()
+            .filter(|Named(name, _)| matches!(tax::key(name), (Some(_), "0")));
         let mut advice = Vec::new();
-        for id in exempt.map(|Named(_, id)| i64::from(*id)).collect::<BTreeSet<_>>() {
+        for id in exempt
+            .map(|Named(_, id)| i64::from(*id))
+            .collect::<BTreeSet<_>>()
+        {
             if self.fiscal_position_of(id).await?.is_none() {
                 advice.push(format!(
                     "assign the tax with the id {id} to exactly one fiscal position; otherwise its tax-free orders may \
@@ -44,7 +60,14 @@ impl Session<'_> {
     }
 
     async fn fiscal_position_of(&self, tax_id: i64) -> Result<Option<i64>, Failure> {
-        let found = self.api.search("account.fiscal.position", json!([["tax_ids", "in", [tax_id]]]), &["id"]).await?;
+        let found = self
+            .api
+            .search(
+                "account.fiscal.position",
+                json!([["tax_ids", "in", [tax_id]]]),
+                &["id"],
+            )
+            .await?;
         Ok(ids(&found).pop().filter(|_| found.len() == 1))
     }
 }

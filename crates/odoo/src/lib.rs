@@ -12,7 +12,8 @@ use clap::{ArgMatches, Args, Command};
 use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
 use connector::erp::{
-    Capabilities, ChangedSale, Changes, Driver, Gateway, MessageType, Outgoing, Verification, comparison, value,
+    Capabilities, ChangedSale, Changes, Driver, Gateway, MessageType, Outgoing, Verification,
+    comparison, value,
 };
 use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
@@ -119,10 +120,20 @@ impl Driver for OdooDriver {
         let (url, (key_name, key)) = access.of(settings)?;
         let mut options = Options::read(settings.options)?;
         options.sales.apply(settings.mappings)?;
-        let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
-        let shared = connections.entry(format!("{settings:?}")).or_default().clone();
+        let mut connections = self
+            .connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let shared = connections
+            .entry(format!("{settings:?}"))
+            .or_default()
+            .clone();
         let api = Api::new(&access.client, url, &options, key_name, key, shared)?;
-        Ok(Box::new(Odoo { api, options, tenant: settings.tenant_id.to_owned() }))
+        Ok(Box::new(Odoo {
+            api,
+            options,
+            tenant: settings.tenant_id.to_owned(),
+        }))
     }
 }
 
@@ -143,32 +154,58 @@ struct Session<'a> {
 
 impl Odoo {
     fn session(&self, now: Timestamp) -> Session<'_> {
-        Session { api: self.api.at(now), options: &self.options, tenant: &self.tenant }
+        Session {
+            api: self.api.at(now),
+            options: &self.options,
+            tenant: &self.tenant,
+        }
     }
 
     /// Only the first attempt of an export or a payment uses cached master data and rights.
     fn attempt(&self, delivery: &Outgoing) -> Session<'_> {
         let session = self.session(delivery.now);
-        let is_routine = delivery.message_type.is_export() || delivery.message_type == MessageType::PaymentReceived;
-        if is_routine && delivery.number == 1 { session } else { session.fresh() }
+        let is_routine = delivery.message_type.is_export()
+            || delivery.message_type == MessageType::PaymentReceived;
+        if is_routine && delivery.number == 1 {
+            session
+        } else {
+            session.fresh()
+        }
     }
 
     /// A session for reads that belong to no attempt.
     fn undated_session(&self) -> Session<'_> {
-        Session { api: self.api.fresh(), options: &self.options, tenant: &self.tenant }
+        Session {
+            api: self.api.fresh(),
+            options: &self.options,
+            tenant: &self.tenant,
+        }
     }
 }
 
 impl Session<'_> {
     /// A copy that reads master data and rights again.
     fn fresh(&self) -> Self {
-        Session { api: self.api.fresh(), ..*self }
+        Session {
+            api: self.api.fresh(),
+            ..*self
+        }
     }
 
     /// Finds the sales order and verifies that it matches.
-    async fn find_order(&self, delivery: &Outgoing, order: &Order) -> Result<Option<Receipt>, Failure> {
-        let Some(id) = self.lookup_sale(&delivery.reference).await?.visible() else { return Ok(None) };
-        self.api.read(SALE, id, FIELDS).await?.map(|sale| verified(&sale, delivery, order)).transpose()
+    async fn find_order(
+        &self,
+        delivery: &Outgoing,
+        order: &Order,
+    ) -> Result<Option<Receipt>, Failure> {
+        let Some(id) = self.lookup_sale(&delivery.reference).await?.visible() else {
+            return Ok(None);
+        };
+        self.api
+            .read(SALE, id, FIELDS)
+            .await?
+            .map(|sale| verified(&sale, delivery, order))
+            .transpose()
     }
 
     /// Like [`Session::find_order`], after an import. Leaves the sale for [`Session::advance`].
@@ -188,7 +225,10 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let created = self.create_once(delivery).await;
-        if created.as_ref().is_err_and(|failure| failure.kind() == FailureKind::Rejected) {
+        if created
+            .as_ref()
+            .is_err_and(|failure| failure.kind() == FailureKind::Rejected)
+        {
             self.fresh().check_rights().await?;
             // A permission may have been restored between the rejection and the check.
             if delivery.number >= FINAL_ATTEMPT {
@@ -206,7 +246,11 @@ impl Session<'_> {
         let rows = match self.sale_rows(delivery, &order).await {
             // Cached master data must not decide against an order.
             Err(failure)
-                if delivery.number == 1 && matches!(failure.kind(), FailureKind::Rejected | FailureKind::Conflict) =>
+                if delivery.number == 1
+                    && matches!(
+                        failure.kind(),
+                        FailureKind::Rejected | FailureKind::Conflict
+                    ) =>
             {
                 self.fresh().sale_rows(delivery, &order).await?
             }
@@ -227,12 +271,23 @@ impl Session<'_> {
         let units = &units;
         let catalogue = &catalogue;
         let roles = &self.bundle_roles(order, products).await?;
-        let mapping = Mapping { order, products, roles, units, catalogue, options: self.options };
+        let mapping = Mapping {
+            order,
+            products,
+            roles,
+            units,
+            catalogue,
+            options: self.options,
+        };
         // Map the lines first, so that an invalid order leaves no customer behind.
         let pricelist = self.pricelist(catalogue, &order.currency).await?;
         let mut rows = mapping.lines()?;
         for (row, line) in rows.iter_mut().zip(&order.items) {
-            row.extend(line.line_id.as_ref().map(|id| ("order_line/id", self.line_id(reference, id).to_string())));
+            row.extend(
+                line.line_id
+                    .as_ref()
+                    .map(|id| ("order_line/id", self.line_id(reference, id).to_string())),
+            );
         }
         let carrier = self.carrier(order).await?;
         let fiscal_position = self.fiscal_position(order).await?;
@@ -246,14 +301,23 @@ impl Session<'_> {
     }
 
     /// The price list of a currency; `None` for the company's currency if it has no list.
-    async fn pricelist(&self, catalogue: &Catalogue, currency: &str) -> Result<Option<i64>, Failure> {
-        if let Some(id) = catalogue.pricelist(currency, self.options).map_err(Failure::Conflict)? {
+    async fn pricelist(
+        &self,
+        catalogue: &Catalogue,
+        currency: &str,
+    ) -> Result<Option<i64>, Failure> {
+        if let Some(id) = catalogue
+            .pricelist(currency, self.options)
+            .map_err(Failure::Conflict)?
+        {
             return Ok(Some(id));
         }
         if linked_name(&self.company().await?, "currency_id") == Some(currency) {
             return Ok(None);
         }
-        Err(Failure::Rejected(format!("the ERP has no price list in {currency}")))
+        Err(Failure::Rejected(format!(
+            "the ERP has no price list in {currency}"
+        )))
     }
 
     /// Adds a rounding line if needed, confirms the draft (Odoo's "quotation") if configured, and
@@ -262,34 +326,72 @@ impl Session<'_> {
         let order = delivery.order()?;
         let mut sale = match self.api.cache().take(&delivery.message_id) {
             Some(imported) => imported,
-            None => self.find(&delivery.reference, FIELDS).await?.ok_or_else(not_visible)?,
+            None => self
+                .find(&delivery.reference, FIELDS)
+                .await?
+                .ok_or_else(not_visible)?,
         };
         let id = value::id(&sale, &["id"]).ok_or_else(not_visible)?;
         if let Some(remainder) = sale::rounding(&sale, &order)? {
             let name = format!("sale ({})", sale::name(&sale).unwrap_or_default());
-            self.add_rounding(SALE, id, &name, &delivery.reference, &comparison::rounding_line(&order, remainder))
-                .await?;
-            sale = self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_visible)?;
+            self.add_rounding(
+                SALE,
+                id,
+                &name,
+                &delivery.reference,
+                &comparison::rounding_line(&order, remainder),
+            )
+            .await?;
+            sale = self
+                .api
+                .read(SALE, id, FIELDS)
+                .await?
+                .ok_or_else(not_visible)?;
             if let Some(remainder) = sale::rounding(&sale, &order)? {
                 let name = sale::name(&sale).unwrap_or_default();
-                return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
+                return Err(Failure::Conflict(format!(
+                    "the ERP's sale ({name}) still lacks {remainder} of its total"
+                )));
             }
         }
-        let is_held = delivery.ledger.as_ref().map_or(order.waits_for_payment(), |ledger| ledger.stop().is_some());
+        let is_held = delivery
+            .ledger
+            .as_ref()
+            .map_or(order.waits_for_payment(), |ledger| ledger.stop().is_some());
         self.confirm(id, sale, delivery, &order, is_held).await
     }
 
     /// Presses a button of these records. `what` completes "the ERP did not".
-    async fn press(&self, model: &str, button: &str, ids: &[i64], what: &str) -> Result<(), Failure> {
-        accepted(self.api.call(model, button, &json!({"ids": ids})).await?, what)
+    async fn press(
+        &self,
+        model: &str,
+        button: &str,
+        ids: &[i64],
+        what: &str,
+    ) -> Result<(), Failure> {
+        accepted(
+            self.api.call(model, button, &json!({"ids": ids})).await?,
+            what,
+        )
     }
 
     /// Writes values to these records, if there are any. `what` completes "the ERP did not".
-    async fn write(&self, model: &str, ids: &[i64], values: Value, what: &str) -> Result<(), Failure> {
+    async fn write(
+        &self,
+        model: &str,
+        ids: &[i64],
+        values: Value,
+        what: &str,
+    ) -> Result<(), Failure> {
         if ids.is_empty() {
             return Ok(());
         }
-        accepted(self.api.call(model, "write", &json!({"ids": ids, "vals": values})).await?, what)
+        accepted(
+            self.api
+                .call(model, "write", &json!({"ids": ids, "vals": values}))
+                .await?,
+            what,
+        )
     }
 
     /// Adds the single line of `rounding` to a sales order or credit note. Its external id makes a
@@ -309,14 +411,27 @@ impl Session<'_> {
         let units = &units;
         let catalogue = &catalogue;
         let roles = &bundle::Roles::new();
-        let mapping = Mapping { order: rounding, products, roles, units, catalogue, options: self.options };
+        let mapping = Mapping {
+            order: rounding,
+            products,
+            roles,
+            units,
+            catalogue,
+            options: self.options,
+        };
         let amount = rounding.gross().unwrap_or_default();
-        let why = |text: &str| format!("the ERP's {name} lacks a line of {amount} for the rounding: {text}");
+        let why = |text: &str| {
+            format!("the ERP's {name} lacks a line of {amount} for the rounding: {text}")
+        };
         // The ERP has the record by now, so this is no rejection.
         let rows = mapping.lines().map_err(|failure| match failure {
-            Failure::Unmapped { missing, detail, .. } => {
-                Failure::Unmapped { missing, kind: FailureKind::Conflict, detail: why(&detail) }
-            }
+            Failure::Unmapped {
+                missing, detail, ..
+            } => Failure::Unmapped {
+                missing,
+                kind: FailureKind::Conflict,
+                detail: why(&detail),
+            },
             other => Failure::Conflict(why(&other.to_string())),
         })?;
         let own = ExternalId::of(&[self.tenant, "rounding", reference, &amount.to_string()]);
@@ -325,7 +440,11 @@ impl Session<'_> {
         } else {
             ("move_id/.id", converge::of_credit_note(rows.concat()))
         };
-        let row = [vec![("id", own.to_string()), (parent, id.to_string())], as_own_row(line)].concat();
+        let row = [
+            vec![("id", own.to_string()), (parent, id.to_string())],
+            as_own_row(line),
+        ]
+        .concat();
         match self.api.load(&format!("{model}.line"), &[row]).await? {
             Reply::Done(_) => Ok(()),
             Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
@@ -347,7 +466,9 @@ fn verified(sale: &Json, delivery: &Outgoing, order: &Order) -> Result<Receipt, 
 
 /// Strips the parent's field from the columns of a line, to import the line on its own.
 fn as_own_row(line: Row) -> Row {
-    line.into_iter().map(|(column, text)| (column.split_once('/').map_or(column, |(_, own)| own), text)).collect()
+    line.into_iter()
+        .map(|(column, text)| (column.split_once('/').map_or(column, |(_, own)| own), text))
+        .collect()
 }
 
 /// Turns the rejection of a write into a failure. `what` completes "the ERP did not".
@@ -355,7 +476,9 @@ fn accepted(reply: Reply, what: &str) -> Result<(), Failure> {
     match reply {
         Reply::Done(_) => Ok(()),
         Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
-        Reply::Rejected(text) => Err(Failure::Rejected(format!("the ERP did not {what} (it says: {text})"))),
+        Reply::Rejected(text) => Err(Failure::Rejected(format!(
+            "the ERP did not {what} (it says: {text})"
+        ))),
     }
 }
 
@@ -366,7 +489,10 @@ fn number(decimal: &impl ToString) -> Value {
 
 /// Whether refunds may have lowered the quantities of the sale.
 fn has_credited_goods(delivery: &Outgoing) -> bool {
-    delivery.ledger.as_ref().is_some_and(|ledger| ledger.goods().any(|(_, goods)| !goods.credited.is_zero()))
+    delivery
+        .ledger
+        .as_ref()
+        .is_some_and(|ledger| ledger.goods().any(|(_, goods)| !goods.credited.is_zero()))
 }
 
 fn gone() -> Failure {
@@ -374,13 +500,19 @@ fn gone() -> Failure {
 }
 
 /// Combines the reply to an import with the lookup that followed it.
-fn imported(delivery: &Outgoing, reply: Reply, found: Result<Option<Receipt>, Failure>) -> Result<Receipt, Failure> {
+fn imported(
+    delivery: &Outgoing,
+    reply: Reply,
+    found: Result<Option<Receipt>, Failure>,
+) -> Result<Receipt, Failure> {
     match (found, reply) {
         (Ok(Some(receipt)), Reply::Done(_)) => Ok(Receipt::created(receipt.erp_reference)),
         // A concurrent request created it.
         (Ok(Some(receipt)), Reply::Rejected(_)) => Ok(receipt),
         (Ok(None), Reply::Rejected(text)) => Err(rejected_if_final(delivery, text)),
-        (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Reply::Rejected(_)) => Err(failure),
+        (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Reply::Rejected(_)) => {
+            Err(failure)
+        }
         // It was created, even though the lookup failed.
         (Err(failure), Reply::Done(_)) => Err(Failure::Unknown(failure.to_string())),
         (Ok(None), Reply::Done(_)) => Err(not_visible()),
@@ -390,21 +522,35 @@ fn imported(delivery: &Outgoing, reply: Reply, found: Result<Option<Receipt>, Fa
 /// Transient errors look like rejections. Known ones never count, and others only from
 /// [`FINAL_ATTEMPT`] on.
 fn rejected_if_final(delivery: &Outgoing, text: String) -> Failure {
-    if delivery.number < FINAL_ATTEMPT { Failure::NotDelivered(text) } else { rejected_unless_transient(text) }
+    if delivery.number < FINAL_ATTEMPT {
+        Failure::NotDelivered(text)
+    } else {
+        rejected_unless_transient(text)
+    }
 }
 
 fn rejected_unless_transient(text: String) -> Failure {
-    if is_transient(&text) { unavailable(text) } else { Failure::Rejected(text) }
+    if is_transient(&text) {
+        unavailable(text)
+    } else {
+        Failure::Rejected(text)
+    }
 }
 
 /// One huge order may time out repeatedly. As "unavailable" it does not lengthen the pause of all
 /// other orders.
 fn unavailable(detail: String) -> Failure {
-    Failure::Unavailable { detail, retry_after: None }
+    Failure::Unavailable {
+        detail,
+        retry_after: None,
+    }
 }
 
 fn cancelled(sale: &Json) -> Failure {
-    Failure::Conflict(format!("the sale {} was cancelled in the ERP", sale::name(sale).unwrap_or_default()))
+    Failure::Conflict(format!(
+        "the sale {} was cancelled in the ERP",
+        sale::name(sale).unwrap_or_default()
+    ))
 }
 
 fn not_visible() -> Failure {
@@ -414,9 +560,9 @@ fn not_visible() -> Failure {
 /// Why an action had no visible effect. After `true` it did have one, and a replica is lagging.
 fn rejection_reason(reply: Reply) -> Result<String, Failure> {
     match reply {
-        Reply::Done(Json::Bool(true)) => {
-            Err(Failure::Unknown("the ERP reported success, but the change is not visible yet".to_owned()))
-        }
+        Reply::Done(Json::Bool(true)) => Err(Failure::Unknown(
+            "the ERP reported success, but the change is not visible yet".to_owned(),
+        )),
         Reply::Done(_) => Ok("it gave no reason".to_owned()),
         Reply::Rejected(text) => Ok(text),
     }
@@ -446,7 +592,10 @@ fn decimal(record: &Json, field: &str) -> Option<Decimal> {
 
 /// Escapes text for an HTML field.
 fn html(text: &str) -> String {
-    let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let escaped = text
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;");
     escaped.lines().collect::<Vec<_>>().join("<br>")
 }
 
@@ -480,7 +629,9 @@ impl Gateway for Odoo {
     }
 
     async fn link(&self, reference: &str) -> Result<Option<Url>, Failure> {
-        let Some(id) = self.undated_session().id_of(reference).await? else { return Ok(None) };
+        let Some(id) = self.undated_session().id_of(reference).await? else {
+            return Ok(None);
+        };
         self.api.page(SALE, id).await.map(Some)
     }
 
@@ -504,7 +655,9 @@ impl Gateway for Odoo {
     async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let session = self.attempt(delivery);
         match delivery.message_type {
-            MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
+            MessageType::OrderCreated | MessageType::OrderReplaced => {
+                session.create(delivery).await
+            }
             MessageType::OrderCancelled => session.cancel(delivery).await,
             MessageType::OrderReopened
             | MessageType::OrderAmended

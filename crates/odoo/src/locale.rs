@@ -12,7 +12,11 @@ use super::Session;
 impl Session<'_> {
     /// The code of the active language for the order's locale.
     pub(super) async fn language(&self, order: &Order) -> Result<Option<String>, Failure> {
-        let Some(locale) = order.customer.as_ref().and_then(|customer| customer.locale.as_ref()) else {
+        let Some(locale) = order
+            .customer
+            .as_ref()
+            .and_then(|customer| customer.locale.as_ref())
+        else {
             return Ok(None);
         };
         let active = self.api.search("res.lang", json!([]), &["code"]).await?;
@@ -23,14 +27,28 @@ impl Session<'_> {
     /// The id of the state that an address names, by its name or its code.
     pub(super) async fn state_of(&self, address: &Address) -> Result<Option<i64>, Failure> {
         let region = address.region.as_deref().and_then(non_blank);
-        let Some((region, country)) = region.zip(address.country.as_ref()) else { return Ok(None) };
+        let Some((region, country)) = region.zip(address.country.as_ref()) else {
+            return Ok(None);
+        };
         let domain = json!([["country_id.code", "=", country]]);
-        let states = self.api.search("res.country.state", domain, &["code", "name"]).await?;
+        let states = self
+            .api
+            .search("res.country.state", domain, &["code", "name"])
+            .await?;
         // Either side may write `DE-BY` for `BY`.
-        let key = |text: &str| text.trim_start_matches(&format!("{country}-")).to_lowercase();
-        let is_it =
-            |state: &&Json| ["code", "name"].iter().any(|field| state.text(field).map(key) == Some(key(region)));
-        Ok(states.iter().find(is_it).and_then(|state| value::id(state, &["id"])))
+        let key = |text: &str| {
+            text.trim_start_matches(&format!("{country}-"))
+                .to_lowercase()
+        };
+        let is_it = |state: &&Json| {
+            ["code", "name"]
+                .iter()
+                .any(|field| state.text(field).map(key) == Some(key(region)))
+        };
+        Ok(states
+            .iter()
+            .find(is_it)
+            .and_then(|state| value::id(state, &["id"])))
     }
 }
 
@@ -39,16 +57,24 @@ fn closest<'a>(locale: &str, codes: &[&'a str]) -> Option<&'a str> {
     let locale = locale.replace('-', "_").to_lowercase();
     let language = locale.split('_').next()?;
     let main = format!("{language}_{language}");
-    let variants = codes.iter().copied().filter(|code| code.split(['_', '@']).next() == Some(language));
-    variants.min_by_key(|code| (!code.eq_ignore_ascii_case(&locale), !code.eq_ignore_ascii_case(&main)))
+    let variants = codes
+        .iter()
+        .copied()
+        .filter(|code| code.split(['_', '@']).next() == Some(language));
+    variants.min_by_key(|code| {
+        (
+            !code.eq_ignore_ascii_case(&locale),
+            !code.eq_ignore_ascii_case(&main),
+        )
+    })
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn a_locale_gets_the_closest_active_language() {
-        let found =
-            ["de-CH", "de-AT", "en", "fr-FR"].map(|locale| super::closest(locale, &["de_CH", "de_DE", "en_US"]));
+        let found = ["de-CH", "de-AT", "en", "fr-FR"]
+            .map(|locale| super::closest(locale, &["de_CH", "de_DE", "en_US"]));
         assert_eq!(found, [Some("de_CH"), Some("de_DE"), Some("en_US"), None]);
     }
 }

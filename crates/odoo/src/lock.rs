@@ -16,22 +16,34 @@ impl Session<'_> {
         id: i64,
         change: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let read =
-            async || Ok::<_, Failure>(self.api.read(SALE, id, &["state", "locked"]).await?.unwrap_or(Json::Null));
+        let read = async || {
+            Ok::<_, Failure>(
+                self.api
+                    .read(SALE, id, &["state", "locked"])
+                    .await?
+                    .unwrap_or(Json::Null),
+            )
+        };
         let was_locked = read().await?.get("locked").and_then(Json::as_bool) == Some(true);
         if was_locked {
-            self.press(SALE, "action_unlock", &[id], "unlock the sale").await?;
+            self.press(SALE, "action_unlock", &[id], "unlock the sale")
+                .await?;
         }
         let result = change.await;
         let lock = async {
             // An earlier attempt may have unlocked it, which only the setting reveals.
-            if state(&read().await?) == "sale" && (was_locked || self.has_group(LOCKS_SALES).await? == Some(true)) {
-                self.press(SALE, "action_lock", &[id], "lock the sale again").await?;
+            if state(&read().await?) == "sale"
+                && (was_locked || self.has_group(LOCKS_SALES).await? == Some(true))
+            {
+                self.press(SALE, "action_lock", &[id], "lock the sale again")
+                    .await?;
             }
             Ok::<(), Failure>(())
         };
         // The change is made, so the next attempt must finish the job even after a rejection.
-        let locked = lock.await.map_err(|failure| Failure::Unknown(failure.to_string()));
+        let locked = lock
+            .await
+            .map_err(|failure| Failure::Unknown(failure.to_string()));
         result.and_then(|result| locked.map(|()| result))
     }
 }

@@ -41,7 +41,12 @@ impl Found {
 impl Session<'_> {
     /// Looks up an external id. If the cache is wrong, searches the domain `likely`, because
     /// another Odoo process may have created the record since.
-    pub(super) async fn lookup(&self, model: &str, name: &ExternalId, likely: Value) -> Result<Found, Failure> {
+    pub(super) async fn lookup(
+        &self,
+        model: &str,
+        name: &ExternalId,
+        likely: Value,
+    ) -> Result<Found, Failure> {
         let own = async |ids: &[i64]| {
             let names = self.names_of(model, ids).await?;
             Ok::<_, Failure>(ids.iter().copied().find(|id| is_named(&names, *id, name)))
@@ -60,12 +65,18 @@ impl Session<'_> {
         if ids.is_empty() {
             return Ok(Json::object([]));
         }
-        match self.api.call_read_only(model, "get_external_id", &json!({"ids": ids})).await? {
+        match self
+            .api
+            .call_read_only(model, "get_external_id", &json!({"ids": ids}))
+            .await?
+        {
             Reply::Done(names @ Json::Object(_)) => Ok(names),
-            Reply::Done(_) => Err(Failure::NotDelivered("the ERP's response has no external ids".to_owned())),
-            Reply::Rejected(text) => {
-                Err(Failure::Unreachable(format!("the ERP rejected the request for external ids: {text}")))
-            }
+            Reply::Done(_) => Err(Failure::NotDelivered(
+                "the ERP's response has no external ids".to_owned(),
+            )),
+            Reply::Rejected(text) => Err(Failure::Unreachable(format!(
+                "the ERP rejected the request for external ids: {text}"
+            ))),
         }
     }
 
@@ -80,7 +91,13 @@ impl Session<'_> {
     }
 
     pub(super) async fn lookup_sale(&self, reference: &str) -> Result<Found, Failure> {
-        let found = self.lookup(SALE, &self.external_id(reference), json!([["origin", "=", reference]])).await?;
+        let found = self
+            .lookup(
+                SALE,
+                &self.external_id(reference),
+                json!([["origin", "=", reference]]),
+            )
+            .await?;
         if matches!(found, Found::Hidden) {
             self.check_sees_all_sales().await?;
         }
@@ -101,21 +118,46 @@ impl Session<'_> {
     }
 
     /// Reads the sale that an import has returned, and remembers it for [`Session::find`].
-    pub(super) async fn read_imported(&self, reference: &str, reply: &Reply) -> Result<Option<Json>, Failure> {
-        let Some(id) = reply.imported_id() else { return Ok(None) };
-        let sale = self.api.read(SALE, id, &[sale::FIELDS, &IDENTITY].concat()).await?;
-        let Some(sale) = sale.filter(|sale| sale.text("origin") == Some(reference)) else { return Ok(None) };
-        self.api.cache().put(self.external_id(reference).to_string(), sale.clone());
+    pub(super) async fn read_imported(
+        &self,
+        reference: &str,
+        reply: &Reply,
+    ) -> Result<Option<Json>, Failure> {
+        let Some(id) = reply.imported_id() else {
+            return Ok(None);
+        };
+        let sale = self
+            .api
+            .read(SALE, id, &[sale::FIELDS, &IDENTITY].concat())
+            .await?;
+        let Some(sale) = sale.filter(|sale| sale.text("origin") == Some(reference)) else {
+            return Ok(None);
+        };
+        self.api
+            .cache()
+            .put(self.external_id(reference).to_string(), sale.clone());
         Ok(Some(sale))
     }
 
     /// Reads the sales order of a reference. One that was just imported needs no lookup, if its id
     /// still leads to the same record.
-    pub(super) async fn find(&self, reference: &str, fields: &[&str]) -> Result<Option<Json>, Failure> {
-        if let Some(imported) = self.api.cache().get(&self.external_id(reference).to_string())
+    pub(super) async fn find(
+        &self,
+        reference: &str,
+        fields: &[&str],
+    ) -> Result<Option<Json>, Failure> {
+        if let Some(imported) = self
+            .api
+            .cache()
+            .get(&self.external_id(reference).to_string())
             && let Some(id) = value::id(&imported, &["id"])
-            && let Some(sale) = self.api.read(SALE, id, &[fields, &IDENTITY].concat()).await?
-            && IDENTITY.iter().all(|field| sale.get(field) == imported.get(field))
+            && let Some(sale) = self
+                .api
+                .read(SALE, id, &[fields, &IDENTITY].concat())
+                .await?
+            && IDENTITY
+                .iter()
+                .all(|field| sale.get(field) == imported.get(field))
         {
             return Ok(Some(sale));
         }
@@ -127,7 +169,9 @@ impl Session<'_> {
 }
 
 pub(super) fn ids(rows: &[Json]) -> Vec<i64> {
-    rows.iter().filter_map(|row| value::id(row, &["id"])).collect()
+    rows.iter()
+        .filter_map(|row| value::id(row, &["id"]))
+        .collect()
 }
 
 /// Whether a record has this external id, according to [`Session::names_of`].

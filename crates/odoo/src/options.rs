@@ -63,7 +63,10 @@ pub(super) enum EmailMatch {
 }
 
 impl EmailMatch {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    #[expect(
+        clippy::trivially_copy_pass_by_ref,
+        reason = "serde passes a reference"
+    )]
     fn is_own(&self) -> bool {
         *self == EmailMatch::Own
     }
@@ -72,10 +75,15 @@ impl EmailMatch {
 impl GatewayOptions for Options {
     fn check(&self) -> Result<(), String> {
         if self.database.is_empty() || !self.database.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("the name of Odoo's database must be non-empty ASCII without spaces".to_owned());
+            return Err(
+                "the name of Odoo's database must be non-empty ASCII without spaces".to_owned(),
+            );
         }
         if self.bookkeeping.pay_out_refunds && self.sales.journals.is_empty() {
-            return Err("--pay-out-refunds needs a --journal, because only booked payments are paid back".to_owned());
+            return Err(
+                "--pay-out-refunds needs a --journal, because only booked payments are paid back"
+                    .to_owned(),
+            );
         }
         check_names("--pricelist", &self.pricelists)?;
         self.sales.check()

@@ -29,25 +29,54 @@ impl Session<'_> {
         if self.locked_until(journal).await? < Some(day) {
             return Ok(false);
         }
-        let body = format!("The {document} of {day} falls into a locked period, so it is booked in an open one.");
-        let known = json!([["model", "=", SALE], ["res_id", "=", sale_id], ["body", "like", body]]);
-        if self.api.search("mail.message", known, &["id"]).await?.is_empty() {
+        let body = format!(
+            "The {document} of {day} falls into a locked period, so it is booked in an open one."
+        );
+        let known = json!([
+            ["model", "=", SALE],
+            ["res_id", "=", sale_id],
+            ["body", "like", body]
+        ]);
+        if self
+            .api
+            .search("mail.message", known, &["id"])
+            .await?
+            .is_empty()
+        {
             let note = json!({"ids": [sale_id], "body": body, "body_is_html": true});
-            accepted(self.api.call(SALE, "message_post", &note).await?, "accept the note about a locked period")?;
+            accepted(
+                self.api.call(SALE, "message_post", &note).await?,
+                "accept the note about a locked period",
+            )?;
         }
         Ok(true)
     }
 
     /// The last locked day.
     async fn locked_until(&self, journal: Journal) -> Result<Option<NaiveDate>, Failure> {
-        let mut fields = [ALL_ENTRIES, if journal == Journal::Sales { SALES } else { &[] }].concat();
+        let mut fields = [
+            ALL_ENTRIES,
+            if journal == Journal::Sales {
+                SALES
+            } else {
+                &[]
+            },
+        ]
+        .concat();
         let query = json!({"allfields": fields, "attributes": ["type"]});
-        if let Reply::Done(known) = self.api.call_read_only("res.company", "fields_get", &query).await? {
+        if let Reply::Done(known) = self
+            .api
+            .call_read_only("res.company", "fields_get", &query)
+            .await?
+        {
             fields.retain(|field| known.get(field).is_some());
         }
         // An administrator sees every company.
         let own = json!([["id", "=", self.api.company_id().await?]]);
         let companies = self.api.search("res.company", own, &fields).await?;
-        Ok(fields.iter().filter_map(|field| companies.first()?.text(field)?.parse().ok()).max())
+        Ok(fields
+            .iter()
+            .filter_map(|field| companies.first()?.text(field)?.parse().ok())
+            .max())
     }
 }

@@ -14,9 +14,15 @@ use super::{Session, linked_id};
 
 impl Session<'_> {
     /// Posts the one record that `arguments` name, with the next number if its own is taken.
-    pub(super) async fn post_draft(&self, model: &str, arguments: &Value) -> Result<Reply, Failure> {
+    pub(super) async fn post_draft(
+        &self,
+        model: &str,
+        arguments: &Value,
+    ) -> Result<Reply, Failure> {
         let reply = self.api.call(model, "action_post", arguments).await?;
-        if matches!(reply, Reply::Rejected(_)) && self.clear_taken_number(model, &arguments["ids"]).await? {
+        if matches!(reply, Reply::Rejected(_))
+            && self.clear_taken_number(model, &arguments["ids"]).await?
+        {
             return self.api.call(model, "action_post", arguments).await;
         }
         Ok(reply)
@@ -24,10 +30,23 @@ impl Session<'_> {
 
     /// Returns whether it has cleared one. The rejection's text cannot decide, because it is localised.
     async fn clear_taken_number(&self, model: &str, record_ids: &Value) -> Result<bool, Failure> {
-        let link = if model == PAYMENT { "line_ids.payment_id" } else { "id" };
-        let first = json!([[link, "in", record_ids], ["posted_before", "=", false], ["sequence_number", "=", 1]]);
-        let drafts = self.api.search(DOCUMENT, first, &["name", "journal_id"]).await?;
-        let Some(number) = drafts.first().and_then(number_of) else { return Ok(false) };
+        let link = if model == PAYMENT {
+            "line_ids.payment_id"
+        } else {
+            "id"
+        };
+        let first = json!([
+            [link, "in", record_ids],
+            ["posted_before", "=", false],
+            ["sequence_number", "=", 1]
+        ]);
+        let drafts = self
+            .api
+            .search(DOCUMENT, first, &["name", "journal_id"])
+            .await?;
+        let Some(number) = drafts.first().and_then(number_of) else {
+            return Ok(false);
+        };
         let draft_ids = ids(&drafts);
         let taken = json!([
             ["id", "not in", draft_ids],
@@ -39,6 +58,9 @@ impl Session<'_> {
             return Ok(false);
         }
         let clear = json!({"ids": draft_ids, "vals": {"name": "/"}});
-        Ok(matches!(self.api.call(DOCUMENT, "write", &clear).await?, Reply::Done(_)))
+        Ok(matches!(
+            self.api.call(DOCUMENT, "write", &clear).await?,
+            Reply::Done(_)
+        ))
     }
 }

@@ -23,11 +23,24 @@ pub(super) fn unit_price(
     }
     let whole = amount(line).ok_or(NoPrice::TooLarge)?;
     // Prefer the stated price, which staff will compare, unless a discount or tax changes it.
-    let stated = line.unit_price.filter(|_| on_top.is_zero() && qty == line.qty);
+    let stated = line
+        .unit_price
+        .filter(|_| on_top.is_zero() && qty == line.qty);
     let stated = stated.and_then(|price| price.checked_div(line.price_base_qty));
-    let matches_total = |price: &Decimal| price.checked_mul(qty).is_some_and(|costs| (costs - whole).abs() <= error);
+    let matches_total = |price: &Decimal| {
+        price
+            .checked_mul(qty)
+            .is_some_and(|costs| (costs - whole).abs() <= error)
+    };
     // Use the rate, because the shop's tax amount is rounded.
-    let exact = || whole.checked_div(Decimal::ONE + on_top / Decimal::ONE_HUNDRED)?.checked_div(qty);
-    let price = stated.filter(matches_total).or_else(exact).ok_or(NoPrice::TooLarge)?;
+    let exact = || {
+        whole
+            .checked_div(Decimal::ONE + on_top / Decimal::ONE_HUNDRED)?
+            .checked_div(qty)
+    };
+    let price = stated
+        .filter(matches_total)
+        .or_else(exact)
+        .ok_or(NoPrice::TooLarge)?;
     Ok(Some(rounded(price, DIGITS).normalize()))
 }

@@ -21,7 +21,13 @@ use super::{SALE, SALE_LINE, Session, linked_id};
 /// The records in one request.
 const PAGE: usize = 500;
 
-const PRODUCT_FIELDS: &[&str] = &["default_code", "is_storable", "qty_available", "outgoing_qty", "virtual_available"];
+const PRODUCT_FIELDS: &[&str] = &[
+    "default_code",
+    "is_storable",
+    "qty_available",
+    "outgoing_qty",
+    "virtual_available",
+];
 
 impl Session<'_> {
     pub(super) async fn stock(&self, progress: Progress<'_>) -> Result<Figures, Failure> {
@@ -32,10 +38,18 @@ impl Session<'_> {
         let mut after = Some(0);
         while let Some(last) = after {
             let domain = json!([["id", ">", last], ["default_code", "!=", false]]);
-            let rows = self.stock_page("product.product", domain, PRODUCT_FIELDS).await?;
+            let rows = self
+                .stock_page("product.product", domain, PRODUCT_FIELDS)
+                .await?;
             for row in &rows {
-                let quoted = id(row, &["id"]).and_then(|id| quoted.get(&id)).copied().unwrap_or_default();
-                let (sku, figure) = row.text("default_code").zip(figure(row, quoted)).ok_or_else(unreadable)?;
+                let quoted = id(row, &["id"])
+                    .and_then(|id| quoted.get(&id))
+                    .copied()
+                    .unwrap_or_default();
+                let (sku, figure) = row
+                    .text("default_code")
+                    .zip(figure(row, quoted))
+                    .ok_or_else(unreadable)?;
                 stock::add(&mut figures, sku, figure);
             }
             progress(figures.len());
@@ -45,7 +59,10 @@ impl Session<'_> {
     }
 
     async fn check_warehouses(&self) -> Result<(), Failure> {
-        let known = ids(&self.api.search("stock.warehouse", json!([]), &["id"]).await?);
+        let known = ids(&self
+            .api
+            .search("stock.warehouse", json!([]), &["id"])
+            .await?);
         self.options.sales.check_warehouses(&known)
     }
 
@@ -63,11 +80,21 @@ impl Session<'_> {
                 ["product_id.is_storable", "=", true],
                 ["product_uom_qty", ">", 0],
             ]);
-            let rows = self.stock_page(SALE_LINE, domain, &["order_id", "product_id", "product_uom_qty"]).await?;
-            let sales: BTreeSet<i64> = rows.iter().filter_map(|row| linked_id(row, "order_id")).collect();
+            let rows = self
+                .stock_page(
+                    SALE_LINE,
+                    domain,
+                    &["order_id", "product_id", "product_uom_qty"],
+                )
+                .await?;
+            let sales: BTreeSet<i64> = rows
+                .iter()
+                .filter_map(|row| linked_id(row, "order_id"))
+                .collect();
             let names = self.names_of(SALE, &Vec::from_iter(sales)).await?;
             for row in &rows {
-                let name = linked_id(row, "order_id").and_then(|sale| names.text(&sale.to_string()));
+                let name =
+                    linked_id(row, "order_id").and_then(|sale| names.text(&sale.to_string()));
                 if name.is_some_and(|name| ExternalId::is_of_tenant(name, self.tenant)) {
                     let line = linked_id(row, "product_id").zip(quantity(row, "product_uom_qty"));
                     let (product, qty) = line.ok_or_else(unreadable)?;
@@ -79,11 +106,21 @@ impl Session<'_> {
         Ok(quoted)
     }
 
-    async fn stock_page(&self, model: &str, domain: Value, fields: &[&str]) -> Result<Vec<Json>, Failure> {
+    async fn stock_page(
+        &self,
+        model: &str,
+        domain: Value,
+        fields: &[&str],
+    ) -> Result<Vec<Json>, Failure> {
         // An empty list means all warehouses of the company.
         let context = json!({"warehouse_id": self.options.sales.warehouses});
         let query = json!({"domain": domain, "fields": fields, "order": "id", "limit": PAGE, "context": context});
-        records(self.api.call_read_only(model, "search_read", &query).await?, model)
+        records(
+            self.api
+                .call_read_only(model, "search_read", &query)
+                .await?,
+            model,
+        )
     }
 }
 
@@ -94,7 +131,9 @@ fn figure(product: &Json, quoted: Decimal) -> Option<Figure> {
     }
     let unclaimed = quantity(product, "qty_available")? - quantity(product, "outgoing_qty")?;
     // The forecast is lower only for a kit, whose `outgoing_qty` is that of its least sold part.
-    Some(Figure::Quantity(unclaimed.min(quantity(product, "virtual_available")?) - quoted))
+    Some(Figure::Quantity(
+        unclaimed.min(quantity(product, "virtual_available")?) - quoted,
+    ))
 }
 
 /// The id after which the next page begins, or `None` after the last page.
@@ -102,7 +141,11 @@ fn next_page(rows: &[Json], after: i64) -> Result<Option<i64>, Failure> {
     if rows.len() < PAGE {
         return Ok(None);
     }
-    ids(rows).pop().filter(|last| *last > after).map(Some).ok_or_else(unreadable)
+    ids(rows)
+        .pop()
+        .filter(|last| *last > after)
+        .map(Some)
+        .ok_or_else(unreadable)
 }
 
 fn unreadable() -> Failure {

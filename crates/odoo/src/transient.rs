@@ -4,9 +4,23 @@
 /// Fragments of each transient error in English, German, French, Spanish and Italian.
 const TRANSIENT_ERRORS: [&[&str]; 9] = [
     // Serialisation failure or deadlock.
-    &["serialize access", "serialisieren", "sérialiser", "serializar", "serializzare", "deadlock"],
+    &[
+        "serialize access",
+        "serialisieren",
+        "sérialiser",
+        "serializar",
+        "serializzare",
+        "deadlock",
+    ],
     // Disk full. In every language the message names a database file.
-    &["could not extend file", "no space left", "\"base/", "»base/", "« base/", "«base/"],
+    &[
+        "could not extend file",
+        "no space left",
+        "\"base/",
+        "»base/",
+        "« base/",
+        "«base/",
+    ],
     &[
         "read-only transaction",
         "read-only-transaktion",
@@ -22,7 +36,13 @@ const TRANSIENT_ERRORS: [&[&str]; 9] = [
         "cancelando la sentencia",
         "annullamento dell'istruzione",
     ],
-    &["could not obtain lock", "konnte sperre", "pas pu obtenir un verrou", "bloquear un candado", "lock di riga"],
+    &[
+        "could not obtain lock",
+        "konnte sperre",
+        "pas pu obtenir un verrou",
+        "bloquear un candado",
+        "lock di riga",
+    ],
     &[
         "out of memory",
         "out of shared memory",
@@ -36,11 +56,28 @@ const TRANSIENT_ERRORS: [&[&str]; 9] = [
         "condivisa esaurita",
     ],
     // Transaction id wraparound.
-    &["wraparound", "transaktionsnummernüberlauf", "n'accepte plus de requêtes", "reciclaje de transacciones"],
+    &[
+        "wraparound",
+        "transaktionsnummernüberlauf",
+        "n'accepte plus de requêtes",
+        "reciclaje de transacciones",
+    ],
     // New code runs before its module upgrade has added a column. The SQL follows the newline.
-    &["does not exist\n", "existiert nicht\n", "n'existe pas\n", "no existe la columna", "non esiste\n"],
+    &[
+        "does not exist\n",
+        "existiert nicht\n",
+        "n'existe pas\n",
+        "no existe la columna",
+        "non esiste\n",
+    ],
     // An add-on cannot reach a service: suffixes of Python's exception classes.
-    &["connectionerror'>", "connectionrefusederror'>", "connectionreseterror'>", "timeouterror'>", "timeout'>"],
+    &[
+        "connectionerror'>",
+        "connectionrefusederror'>",
+        "connectionreseterror'>",
+        "timeouterror'>",
+        "timeout'>",
+    ],
 ];
 
 /// A Python exception, or a new required column that the running code does not fill yet. Odoo 19
@@ -56,5 +93,8 @@ pub(super) fn is_crash(message: &str) -> bool {
 /// Whether the error goes away by itself.
 pub(super) fn is_transient(message: &str) -> bool {
     let message = message.to_lowercase();
-    TRANSIENT_ERRORS.into_iter().flatten().any(|part| message.contains(part))
+    TRANSIENT_ERRORS
+        .into_iter()
+        .flatten()
+        .any(|part| message.contains(part))
 }

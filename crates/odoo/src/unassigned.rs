@@ -45,17 +45,28 @@ impl UnassignedBooking {
     /// Whether both may be the same money. The amount alone suggests that, because staff can
     /// omit the customer, or choose a second contact of the same person.
     pub(crate) fn may_be(&self, payout: &SalePayout<'_>) -> bool {
-        let is_related = self.amount == payout.amount || (self.customer.is_some() && self.customer == payout.customer);
-        let is_of_other_sale = !self.named_sales.is_empty() && self.named_sales.iter().all(|sale| sale != payout.sale);
+        let is_related = self.amount == payout.amount
+            || (self.customer.is_some() && self.customer == payout.customer);
+        let is_of_other_sale =
+            !self.named_sales.is_empty() && self.named_sales.iter().all(|sale| sale != payout.sale);
         is_related && !is_of_other_sale && self.day >= payout.paid_on
     }
 
     /// The fields that a journal item and a payment have in common.
     fn read(record: &Json, sales: &[Json]) -> UnassignedBooking {
-        let text = ["name", "ref", "memo"].map(|field| record.text(field).unwrap_or_default()).join(" ");
-        let named_sales = sales.iter().filter_map(|sale| sale.text("name")).filter(|sale| has_number(&text, sale));
+        let text = ["name", "ref", "memo"]
+            .map(|field| record.text(field).unwrap_or_default())
+            .join(" ");
+        let named_sales = sales
+            .iter()
+            .filter_map(|sale| sale.text("name"))
+            .filter(|sale| has_number(&text, sale));
         UnassignedBooking {
-            number: record.text("move_name").or(record.text("name")).unwrap_or("without a number").to_owned(),
+            number: record
+                .text("move_name")
+                .or(record.text("name"))
+                .unwrap_or("without a number")
+                .to_owned(),
             customer: customer_of(record),
             day: booking_day(record),
             named_sales: named_sales.map(str::to_owned).collect(),
@@ -66,7 +77,11 @@ impl UnassignedBooking {
     fn of_item(item: &Json, sales: &[Json]) -> UnassignedBooking {
         let open = figure(item, "amount_residual_currency");
         UnassignedBooking {
-            amount: if open.is_zero() { figure(item, "amount_currency") } else { open },
+            amount: if open.is_zero() {
+                figure(item, "amount_currency")
+            } else {
+                open
+            },
             payment: id(item, &["payment_id"]),
             item: id(item, &["id"]),
             ..UnassignedBooking::read(item, sales)
@@ -113,11 +128,25 @@ impl Session<'_> {
         if payouts.is_empty() {
             return Ok(Vec::new());
         }
-        let customers: Vec<i64> = payouts.iter().filter_map(|payout| payout.customer).collect();
+        let customers: Vec<i64> = payouts
+            .iter()
+            .filter_map(|payout| payout.customer)
+            .collect();
 
-        let amounts: Vec<String> = payouts.iter().map(|payout| payout.amount.to_string()).collect();
-        let since = payouts.iter().filter_map(|payout| payout.paid_on).min().unwrap_or_default();
-        let scope = Scope { customers, amounts, since };
+        let amounts: Vec<String> = payouts
+            .iter()
+            .map(|payout| payout.amount.to_string())
+            .collect();
+        let since = payouts
+            .iter()
+            .filter_map(|payout| payout.paid_on)
+            .min()
+            .unwrap_or_default();
+        let scope = Scope {
+            customers,
+            amounts,
+            since,
+        };
         let items = self.unmatched_items(&scope).await?;
         let payments = self.payouts_without_entry(&scope).await?;
         if items.is_empty() && payments.is_empty() {
@@ -125,10 +154,20 @@ impl Session<'_> {
         }
         let payees = items.iter().chain(&payments).filter_map(customer_of);
         let customers: Vec<i64> = payees.chain(scope.customers).collect();
-        let sales = self.api.search(SALE, json!([[CUSTOMER, "in", customers]]), &["name"]).await?;
-        let items = items.iter().map(|item| UnassignedBooking::of_item(item, &sales));
-        let payments = payments.iter().map(|payment| UnassignedBooking::of_payment(payment, &sales));
-        Ok(items.chain(payments).filter(|found| payouts.iter().any(|payout| found.may_be(payout))).collect())
+        let sales = self
+            .api
+            .search(SALE, json!([[CUSTOMER, "in", customers]]), &["name"])
+            .await?;
+        let items = items
+            .iter()
+            .map(|item| UnassignedBooking::of_item(item, &sales));
+        let payments = payments
+            .iter()
+            .map(|payment| UnassignedBooking::of_payment(payment, &sales));
+        Ok(items
+            .chain(payments)
+            .filter(|found| payouts.iter().any(|payout| found.may_be(payout)))
+            .collect())
     }
 
     /// Outflows that are open, are booked straight to revenue or expenses, or pay a credit note of no sale or invoice.
@@ -149,12 +188,24 @@ impl Session<'_> {
             json!(["amount_currency", "in", scope.amounts]),
             json!("|"),
             json!(["reconciled", "=", false]),
-            json!(["matched_credit_ids.credit_move_id.move_id", "any", unlinked_credit_note]),
+            json!([
+                "matched_credit_ids.credit_move_id.move_id",
+                "any",
+                unlinked_credit_note
+            ]),
         ];
-        let domain = [scope.domain("amount_currency").as_slice(), &outflow_domain(), &is_unmatched].concat();
+        let domain = [
+            scope.domain("amount_currency").as_slice(),
+            &outflow_domain(),
+            &is_unmatched,
+        ]
+        .concat();
         let fields = json!({"move_name": {}, "name": {}, "ref": {}, "date": {}, "payment_id": {}, "amount_currency": {},
             "amount_residual_currency": {}, "partner_id": {"fields": {"commercial_partner_id": {}}}});
-        Ok(self.read_nested(JOURNAL_ITEM, &domain.into(), &fields, None).await?.0)
+        Ok(self
+            .read_nested(JOURNAL_ITEM, &domain.into(), &fields, None)
+            .await?
+            .0)
     }
 
     /// Since Odoo 18 a payment can leave the journal entry to its statement line.
@@ -168,7 +219,10 @@ impl Session<'_> {
         let fields = json!({"name": {}, "memo": {}, "date": {}, "amount": {},
             "partner_id": {"fields": {"commercial_partner_id": {}}}});
         let domain = [scope.domain("amount").as_slice(), &lacks_entry].concat();
-        Ok(self.read_nested(PAYMENT, &domain.into(), &fields, None).await?.0)
+        Ok(self
+            .read_nested(PAYMENT, &domain.into(), &fields, None)
+            .await?
+            .0)
     }
 }
 
@@ -179,7 +233,12 @@ mod tests {
     #[test]
     fn money_may_be_a_payout_unless_something_rules_that_out() {
         let march = |day| NaiveDate::from_ymd_opt(2026, 3, day);
-        let payout = SalePayout { sale: "S1", customer: Some(7), amount: 5.into(), paid_on: march(10) };
+        let payout = SalePayout {
+            sale: "S1",
+            customer: Some(7),
+            amount: 5.into(),
+            paid_on: march(10),
+        };
         for (customer, amount, day, named_sales, expected) in [
             (Some(7), 9, 10, "", true),
             (Some(7), 9, 11, "S1 S2", true),

@@ -35,11 +35,21 @@ struct Change {
 }
 
 const fn renamed(model: &'static str, field: &'static str, older: &'static str) -> Change {
-    Change { model, field, older: Some(older), probe: field }
+    Change {
+        model,
+        field,
+        older: Some(older),
+        probe: field,
+    }
 }
 
 const fn added(model: &'static str, field: &'static str) -> Change {
-    Change { model, field, older: None, probe: field }
+    Change {
+        model,
+        field,
+        older: None,
+        probe: field,
+    }
 }
 
 const CHANGES: &[Change] = &[
@@ -48,9 +58,15 @@ const CHANGES: &[Change] = &[
     renamed(SALE_LINE, "product_uom_id", "product_uom"),
     renamed(UNIT, "parent_path", "category_id"),
     // The older `factor` is the inverse, and would turn 250 g into 250,000 kg.
-    Change { probe: "parent_path", ..renamed(UNIT, "factor", "factor_inv") },
+    Change {
+        probe: "parent_path",
+        ..renamed(UNIT, "factor", "factor_inv")
+    },
     // The older `tax_ids` are pairs of a tax and its replacement.
-    Change { probe: "is_domestic", ..renamed(FISCAL_POSITION, "tax_ids", "tax_ids.tax_dest_id") },
+    Change {
+        probe: "is_domestic",
+        ..renamed(FISCAL_POSITION, "tax_ids", "tax_ids.tax_dest_id")
+    },
     // Since 18.
     added(SALE_LINE, "technical_price_unit"),
     renamed(PAYMENT, "memo", "ref"),
@@ -88,8 +104,16 @@ impl Version {
     /// Parses the response of `version_info`.
     pub(super) fn read(response: &Json) -> Option<Version> {
         let name = value::text(response, &["result", "server_serie"])?;
-        let major = name.trim_start_matches("saas~").split('.').next()?.parse().ok()?;
-        Some(Version { major, name: name.to_owned() })
+        let major = name
+            .trim_start_matches("saas~")
+            .split('.')
+            .next()?
+            .parse()
+            .ok()?;
+        Some(Version {
+            major,
+            name: name.to_owned(),
+        })
     }
 
     pub(super) fn has_json2(&self) -> bool {
@@ -99,7 +123,9 @@ impl Version {
     /// Fails if the connector cannot work with it.
     pub(super) fn check(&self, has_login: bool) -> Result<(), Failure> {
         if self.major < OLDEST {
-            return Err(Failure::Misconfigured(format!("{self} is too old; the service needs Odoo {OLDEST} or later")));
+            return Err(Failure::Misconfigured(format!(
+                "{self} is too old; the service needs Odoo {OLDEST} or later"
+            )));
         }
         if !self.has_json2() && !has_login {
             let text = format!("{self} needs the API user's login; repeat 'erp set' with --login");
@@ -127,7 +153,11 @@ impl Api {
             ));
         }
         // Odoo 17 and early builds of 18 round prices.
-        if let Some(digits) = self.line_digits("price_unit").await?.filter(|digits| *digits < super::price::DIGITS) {
+        if let Some(digits) = self
+            .line_digits("price_unit")
+            .await?
+            .filter(|digits| *digits < super::price::DIGITS)
+        {
             advice.push(format!(
                 "Odoo rounds unit prices to {digits} decimals, so an order of many pieces can miss its total: under \
                  Settings > Technical > Decimal Accuracy, set 'Product Price' to {}",
@@ -144,15 +174,28 @@ impl Api {
 
     /// Reads units, each with the decimal places of its quantities. Since Odoo 20 a unit has no
     /// rounding of its own, and before 19 that can be finer than a line's.
-    pub(super) async fn units(&self, domain: Value, fields: &[&str]) -> Result<Vec<(Json, u32)>, Failure> {
-        let of_line = self.line_digits("product_uom_qty").await?.unwrap_or(Decimal::MAX_SCALE);
+    pub(super) async fn units(
+        &self,
+        domain: Value,
+        fields: &[&str],
+    ) -> Result<Vec<(Json, u32)>, Failure> {
+        let of_line = self
+            .line_digits("product_uom_qty")
+            .await?
+            .unwrap_or(Decimal::MAX_SCALE);
         let mut fields = fields.to_vec();
         fields.extend(self.field(UNIT, "rounding").await?.map(|_| "rounding"));
         let with_digits = |unit: Json| {
-            let digits = super::decimal(&unit, "rounding").map_or(of_line, |step| step.normalize().scale());
+            let digits =
+                super::decimal(&unit, "rounding").map_or(of_line, |step| step.normalize().scale());
             (unit, digits.min(of_line))
         };
-        Ok(self.search(UNIT, domain, &fields).await?.into_iter().map(with_digits).collect())
+        Ok(self
+            .search(UNIT, domain, &fields)
+            .await?
+            .into_iter()
+            .map(with_digits)
+            .collect())
     }
 
     /// Whether `is_company` stays as we import it. Odoo 20 derives it from the VAT number.
@@ -164,7 +207,9 @@ impl Api {
     /// The decimal places to which Odoo rounds a field of a sale's line, if it does.
     async fn line_digits(&self, field: &str) -> Result<Option<u32>, Failure> {
         let description = self.field(SALE_LINE, field).await?.unwrap_or(Json::Null);
-        Ok(value::records(&description, "digits").get(1).and_then(|digits| value::id(digits, &[])?.try_into().ok()))
+        Ok(value::records(&description, "digits")
+            .get(1)
+            .and_then(|digits| value::id(digits, &[])?.try_into().ok()))
     }
 }
 
@@ -177,7 +222,10 @@ pub(super) struct Dialect {
 impl Dialect {
     /// One that knows no changed field until it has [learnt](Dialect::learn) it.
     pub(super) fn new(version: Version) -> Dialect {
-        Dialect { version, changes: Vec::new() }
+        Dialect {
+            version,
+            changes: Vec::new(),
+        }
     }
 
     /// The fields to ask Odoo for, by model.
@@ -191,7 +239,8 @@ impl Dialect {
 
     /// `present` is the result of `fields_get` for the model's probes.
     pub(super) fn learn(&mut self, model: &str, present: &Json) {
-        let applies = |change: &&Change| change.model == model && present.get(change.probe).is_none();
+        let applies =
+            |change: &&Change| change.model == model && present.get(change.probe).is_none();
         self.changes.extend(CHANGES.iter().filter(applies));
     }
 
@@ -201,7 +250,12 @@ impl Dialect {
     }
 
     /// Translates a call into a method with its positional and its named arguments.
-    pub(super) fn call<'a>(&self, model: &str, method: &'a str, mut named: Value) -> (&'a str, Vec<Value>, Value) {
+    pub(super) fn call<'a>(
+        &self,
+        model: &str,
+        method: &'a str,
+        mut named: Value,
+    ) -> (&'a str, Vec<Value>, Value) {
         self.arguments(model, &mut named);
         // Odoo 17 would count the stock of all warehouses. Each version ignores the other's key.
         if let Some(warehouses) = named.pointer("/context/warehouse_id").cloned() {
@@ -211,11 +265,18 @@ impl Dialect {
         if (model, method) == (SALE, "action_cancel") {
             named["context"]["disable_cancel_warning"] = true.into();
         }
-        let mut take = |name: &str| named.as_object_mut().and_then(|named| named.shift_remove(name));
+        let mut take = |name: &str| {
+            named
+                .as_object_mut()
+                .and_then(|named| named.shift_remove(name))
+        };
         let ids = take("ids");
         // Modules give these parameters different names.
         let (method, positional) = match (method, self.version.major) {
-            ("has_access", 17) => ("check_access_rights", [take("operation"), Some(false.into())]),
+            ("has_access", 17) => (
+                "check_access_rights",
+                [take("operation"), Some(false.into())],
+            ),
             ("has_access", _) => (method, [Some(json!([])), take("operation")]),
             ("has_group", 17) => (method, [None, take("group_ext_id")]),
             ("default_get", _) => (method, [None, take("fields")]),
@@ -228,10 +289,14 @@ impl Dialect {
     /// Translates the records in a result, however they are nested.
     pub(super) fn result(&self, model: &str, result: &mut Json) {
         match result {
-            Json::Array(records) => records.iter_mut().for_each(|record| self.result(model, record)),
+            Json::Array(records) => records
+                .iter_mut()
+                .for_each(|record| self.result(model, record)),
             Json::Object(fields) => {
                 for (name, value) in fields {
-                    let is_it = |change: &&&Change| change.model == model && change.older == Some(name.as_ref());
+                    let is_it = |change: &&&Change| {
+                        change.model == model && change.older == Some(name.as_ref())
+                    };
                     if let Some(change) = self.changes.iter().find(is_it) {
                         *name = change.field.into();
                     }
@@ -248,19 +313,31 @@ impl Dialect {
 
     /// Odoo's name for a field, or `None` if it has no such field.
     pub(super) fn field<'a>(&self, model: &str, field: &'a str) -> Option<&'a str> {
-        let change = self.changes.iter().find(|change| change.model == model && change.field == field);
+        let change = self
+            .changes
+            .iter()
+            .find(|change| change.model == model && change.field == field);
         change.map_or(Some(field), |change| change.older)
     }
 
     /// Like [`Dialect::field`], for a path through linked records.
     fn path(&self, model: &str, path: &str, separator: char) -> Option<String> {
-        let Some((first, rest)) = path.split_once(separator) else { return self.field(model, path).map(str::to_owned) };
-        Some(format!("{}{separator}{}", self.field(model, first)?, self.path(linked_model(first), rest, separator)?))
+        let Some((first, rest)) = path.split_once(separator) else {
+            return self.field(model, path).map(str::to_owned);
+        };
+        Some(format!(
+            "{}{separator}{}",
+            self.field(model, first)?,
+            self.path(linked_model(first), rest, separator)?
+        ))
     }
 
     fn arguments(&self, model: &str, named: &mut Value) {
         if let Some(Value::Array(fields)) = named.get_mut("fields") {
-            let older: Vec<_> = fields.iter().map(|field| self.path(model, field.as_str()?, '/')).collect();
+            let older: Vec<_> = fields
+                .iter()
+                .map(|field| self.path(model, field.as_str()?, '/'))
+                .collect();
             *fields = older.iter().flatten().map(|field| json!(field)).collect();
             // An import loses the cells of a column with the column.
             for row in elements(named.get_mut("data")).filter_map(Value::as_array_mut) {
@@ -270,19 +347,34 @@ impl Dialect {
         }
         self.domain(model, named.get_mut("domain"));
         for name in ["specification", "vals", "vals_list"] {
-            named.get_mut(name).into_iter().for_each(|fields| self.keys(model, fields));
+            named
+                .get_mut(name)
+                .into_iter()
+                .for_each(|fields| self.keys(model, fields));
         }
     }
 
     /// Renames the fields in a specification, or in values and their commands for linked records.
     fn keys(&self, model: &str, value: &mut Value) {
         match value {
-            Value::Array(list) => list.iter_mut().for_each(|element| self.keys(model, element)),
+            Value::Array(list) => list
+                .iter_mut()
+                .for_each(|element| self.keys(model, element)),
             Value::Object(fields) => {
                 let mut older = Map::new();
                 for (name, mut value) in std::mem::take(fields) {
-                    self.keys(if name == "fields" { model } else { linked_model(&name) }, &mut value);
-                    older.extend(self.field(model, &name).map(|name| (name.to_owned(), value)));
+                    self.keys(
+                        if name == "fields" {
+                            model
+                        } else {
+                            linked_model(&name)
+                        },
+                        &mut value,
+                    );
+                    older.extend(
+                        self.field(model, &name)
+                            .map(|name| (name.to_owned(), value)),
+                    );
                 }
                 *fields = older;
             }
@@ -292,7 +384,10 @@ impl Dialect {
 
     fn domain(&self, model: &str, domain: Option<&mut Value>) {
         for condition in elements(domain).filter_map(Value::as_array_mut) {
-            let [Value::String(path), Value::String(operator), value] = condition.as_mut_slice() else { continue };
+            let [Value::String(path), Value::String(operator), value] = condition.as_mut_slice()
+            else {
+                continue;
+            };
             // Odoo is left to reject a field that it lacks: without the condition, more would match.
             let older = self.path(model, path, '.').unwrap_or_else(|| path.clone());
             let mut backwards = path.rsplit('.');
@@ -318,7 +413,9 @@ fn elements(list: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
 
 /// The pairs of a newer and an older value of a field.
 fn synonyms(model: &str, field: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let of_field = SYNONYMS.iter().filter(move |(owner, name, ..)| *owner == model && *name == field);
+    let of_field = SYNONYMS
+        .iter()
+        .filter(move |(owner, name, ..)| *owner == model && *name == field);
     of_field.map(|(.., newer, older)| (*newer, *older))
 }
 
@@ -329,7 +426,10 @@ fn add_synonyms(model: &str, field: &str, operator: &mut String, value: &mut Val
             *operator = String::from(if operator == "=" { "in" } else { "not in" });
             *value = json!([newer]);
         }
-        if let Some(values) = value.as_array_mut().filter(|values| values.contains(&json!(newer))) {
+        if let Some(values) = value
+            .as_array_mut()
+            .filter(|values| values.contains(&json!(newer)))
+        {
             values.push(json!(older));
         }
     }
@@ -338,11 +438,13 @@ fn add_synonyms(model: &str, field: &str, operator: &mut String, value: &mut Val
 /// The value that Odoo 19 would have returned, if that is another.
 fn newer_value(model: &str, field: &str, value: &Json) -> Option<Json> {
     match (model, field, value) {
-        (UNIT, "parent_path", Json::Array(category)) => Some(format!("{}/", category.first()?).into()),
-        (PRODUCT, "is_storable", Json::Text(kind)) => Some(Json::Bool(kind == "product")),
-        (_, _, Json::Text(text)) => {
-            synonyms(model, field).find(|(_, older)| older == text).map(|(newer, _)| newer.into())
+        (UNIT, "parent_path", Json::Array(category)) => {
+            Some(format!("{}/", category.first()?).into())
         }
+        (PRODUCT, "is_storable", Json::Text(kind)) => Some(Json::Bool(kind == "product")),
+        (_, _, Json::Text(text)) => synonyms(model, field)
+            .find(|(_, older)| older == text)
+            .map(|(newer, _)| newer.into()),
         _ => None,
     }
 }
@@ -354,8 +456,10 @@ mod tests {
 
     use super::{Dialect, Version};
 
-    const RECORDINGS: [&str; 2] =
-        [include_str!("../../../tests/payloads/odoo/17.json"), include_str!("../../../tests/payloads/odoo/18.json")];
+    const RECORDINGS: [&str; 2] = [
+        include_str!("../../../tests/payloads/odoo/17.json"),
+        include_str!("../../../tests/payloads/odoo/18.json"),
+    ];
 
     fn exact(value: &Value) -> Json {
         json::parse_response(&value.to_string()).expect("it is JSON")
@@ -366,17 +470,29 @@ mod tests {
         for recording in RECORDINGS {
             let recording: Value = serde_json::from_str(recording).unwrap();
             let responses = &recording["responses"];
-            let mut dialect = Dialect::new(Version::read(&exact(&responses["version_info"])).unwrap());
+            let mut dialect =
+                Dialect::new(Version::read(&exact(&responses["version_info"])).unwrap());
             for model in Dialect::probes().into_keys() {
-                dialect.learn(model, &exact(&responses[format!("{model}/fields_get")]["result"]));
+                dialect.learn(
+                    model,
+                    &exact(&responses[format!("{model}/fields_get")]["result"]),
+                );
             }
             for call in recording["calls"].as_array().unwrap() {
                 let (model, method) = call["call"].as_str().unwrap().split_once('/').unwrap();
-                assert_eq!(json!(dialect.call(model, method, call["arguments"].clone())), call["sent"]);
+                assert_eq!(
+                    json!(dialect.call(model, method, call["arguments"].clone())),
+                    call["sent"]
+                );
                 let mut result = exact(&call["result"]);
                 dialect.result(model, &mut result);
                 let expected = exact(call.get("translated").unwrap_or(&call["result"]));
-                assert_eq!(result.canonical(), expected.canonical(), "{}", dialect.version);
+                assert_eq!(
+                    result.canonical(),
+                    expected.canonical(),
+                    "{}",
+                    dialect.version
+                );
             }
         }
     }

@@ -21,20 +21,32 @@ pub(super) struct Bounded {
 
 impl Bounded {
     pub(super) fn new(stream: impl Stream + Sync + 'static, peer: SocketAddr) -> Bounded {
-        Bounded { stream: Box::new(stream), peer, received: 0 }
+        Bounded {
+            stream: Box::new(stream),
+            peer,
+            received: 0,
+        }
     }
 }
 
 impl fmt::Debug for Bounded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bounded").field("peer", &self.peer).finish_non_exhaustive()
+        f.debug_struct("Bounded")
+            .field("peer", &self.peer)
+            .finish_non_exhaustive()
     }
 }
 
 impl AsyncRead for Bounded {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.received > MAX_BYTES {
-            return Poll::Ready(Err(io::Error::other("the mail server's replies exceed the size limit")));
+            return Poll::Ready(Err(io::Error::other(
+                "the mail server's replies exceed the size limit",
+            )));
         }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
@@ -44,7 +56,11 @@ impl AsyncRead for Bounded {
 }
 
 impl AsyncWrite for Bounded {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

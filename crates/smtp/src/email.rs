@@ -26,7 +26,13 @@ impl Email {
     ///
     /// # Errors
     /// [`Failure::Misconfigured`] if the address is invalid.
-    pub fn new(message_id: &str, to: &str, subject: &str, text: &str, date: Timestamp) -> Result<Email, Failure> {
+    pub fn new(
+        message_id: &str,
+        to: &str,
+        subject: &str,
+        text: &str,
+        date: Timestamp,
+    ) -> Result<Email, Failure> {
         let invalid = |_| Failure::Misconfigured(format!("'{to}' is not an email address"));
         Ok(Email {
             message_id: message_id.to_owned(),
@@ -47,14 +53,25 @@ impl Email {
         let mail = document.get("mail").ok_or_else(unreadable)?;
         let text = |field: &str| mail.text(field).map(str::to_owned).ok_or_else(unreadable);
         // The command has already checked this, but lettre would panic on a line break.
-        let line = |text: &str| if text.contains(char::is_control) { Err(unreadable()) } else { Ok(text.to_owned()) };
-        let address: Address = email::in_ascii(&text("address")?).parse().map_err(|_| unreadable())?;
+        let line = |text: &str| {
+            if text.contains(char::is_control) {
+                Err(unreadable())
+            } else {
+                Ok(text.to_owned())
+            }
+        };
+        let address: Address = email::in_ascii(&text("address")?)
+            .parse()
+            .map_err(|_| unreadable())?;
         Ok(Email {
             message_id: message_id.to_owned(),
             to: Mailbox::new(mail.text("name").map(line).transpose()?, address),
             subject: line(&text("subject")?)?,
             text: text("text")?,
-            date: document.text("occurredAt").and_then(from_rfc3339).ok_or_else(unreadable)?,
+            date: document
+                .text("occurredAt")
+                .and_then(from_rfc3339)
+                .ok_or_else(unreadable)?,
         })
     }
 
@@ -65,18 +82,24 @@ impl Email {
     /// Composes the mail (RFC 5322). The `Message-ID` is our message id at the sender's domain.
     pub(super) fn compose(&self, from: &Mailbox) -> Result<Message, Failure> {
         let headers = message::Message::builder()
-            .message_id(Some(format!("<{}@{}>", self.message_id, from.email.domain())))
+            .message_id(Some(format!(
+                "<{}@{}>",
+                self.message_id,
+                from.email.domain()
+            )))
             .date(SystemTime::from(self.date.and_utc()))
             .from(from.clone())
             .to(self.to.clone())
             .subject(self.subject.clone())
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN);
-        let unfit = |_| Failure::Conflict("could not compose an email from the stored message".to_owned());
+        let unfit =
+            |_| Failure::Conflict("could not compose an email from the stored message".to_owned());
         let mut mail = headers.body(self.text.clone()).map_err(unfit)?;
         // Suppresses auto-replies (RFC 3834, section 5).
         let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
-        mail.headers_mut().insert_raw(HeaderValue::new(automatic, "auto-generated".to_owned()));
+        mail.headers_mut()
+            .insert_raw(HeaderValue::new(automatic, "auto-generated".to_owned()));
         Ok(mail)
     }
 }
@@ -93,8 +116,11 @@ mod tests {
 
     fn payload(name: Option<&str>, address: &str, subject: &str) -> String {
         let field = |name: &'static str, text: &str| (name.into(), text.into());
-        let mut mail =
-            vec![field("address", address), field("subject", subject), field("text", "Grüße 😀\nund so weiter\n.\n")];
+        let mut mail = vec![
+            field("address", address),
+            field("subject", subject),
+            field("text", "Grüße 😀\nund so weiter\n.\n"),
+        ];
         mail.extend(name.map(|name| field("name", name)));
         let occurred = field("occurredAt", "2026-03-02T08:15:31.402Z");
         Json::Object(vec![occurred, ("mail".into(), Json::Object(mail))]).to_string()
@@ -102,8 +128,13 @@ mod tests {
 
     fn composed(name: Option<&str>, address: &str, subject: &str) -> String {
         let email = Email::read("msg_1", &payload(name, address, subject)).expect("it can be read");
-        let from = "Müller & Söhne <orders@shop.example>".parse().expect("a mailbox");
-        let mail = || String::from_utf8(email.compose(&from).expect("it can be made").formatted()).expect("it is text");
+        let from = "Müller & Söhne <orders@shop.example>"
+            .parse()
+            .expect("a mailbox");
+        let mail = || {
+            String::from_utf8(email.compose(&from).expect("it can be made").formatted())
+                .expect("it is text")
+        };
         assert_eq!(mail(), mail(), "every attempt sends the same bytes");
         mail()
     }
@@ -117,15 +148,24 @@ mod tests {
             "Date: Mon, 02 Mar 2026 08:15:31 +0000",
             "Auto-Submitted: auto-generated",
         ] {
-            assert!(mail.lines().any(|found| found == line), "{line} is not in\n{mail}");
+            assert!(
+                mail.lines().any(|found| found == line),
+                "{line} is not in\n{mail}"
+            );
         }
     }
 
     #[test]
     fn input_cannot_inject_a_header() {
         let evil = "a\r\nBcc: victim@shop.example\r\n\r\nbody";
-        for payload in [payload(Some(evil), "j@shop.example", "s"), payload(None, "j@shop.example", evil)] {
-            assert!(matches!(Email::read("msg_1", &payload), Err(Failure::Conflict(_))), "{payload}");
+        for payload in [
+            payload(Some(evil), "j@shop.example", "s"),
+            payload(None, "j@shop.example", evil),
+        ] {
+            assert!(
+                matches!(Email::read("msg_1", &payload), Err(Failure::Conflict(_))),
+                "{payload}"
+            );
         }
         let evil = "\",:;<>@[]\\()\u{202e}\u{a0}=?utf-8?q?=0D=0ABcc:_x?= Bcc: victim@shop.example, b@c.example";
         let mail = composed(Some(evil), "j@shop.example", evil);
@@ -135,7 +175,10 @@ mod tests {
             .filter(|line| !line.starts_with(' '))
             .filter_map(|line| line.split(':').next())
             .collect();
-        assert!(!names.iter().any(|name| name.eq_ignore_ascii_case("bcc")), "{head}");
+        assert!(
+            !names.iter().any(|name| name.eq_ignore_ascii_case("bcc")),
+            "{head}"
+        );
         assert_eq!(names.len(), 9, "{head}");
     }
 
@@ -149,7 +192,9 @@ mod tests {
     /// The envelope recipient of a mail to this address.
     fn sent_to(address: &str) -> Option<String> {
         let email = Email::read("msg_1", &payload(Some("Jana"), address, "s")).ok()?;
-        let mail = email.compose(&"orders@shop.example".parse().expect("a mailbox")).ok()?;
+        let mail = email
+            .compose(&"orders@shop.example".parse().expect("a mailbox"))
+            .ok()?;
         mail.envelope().to().first().map(ToString::to_string)
     }
 
@@ -158,16 +203,25 @@ mod tests {
         let long = format!("{}@shop.example", "a".repeat(64));
         for (address, envelope) in [
             ("jana@shop.example", "jana@shop.example"),
-            ("Jana.O'Neill+tag@Shop.Example", "Jana.O'Neill+tag@shop.example"),
+            (
+                "Jana.O'Neill+tag@Shop.Example",
+                "Jana.O'Neill+tag@shop.example",
+            ),
             ("jürgen@shop.example", "jürgen@shop.example"),
             ("jana@müller.example", "jana@xn--mller-kva.example"),
             ("jana@xn--mller-kva.example", "jana@xn--mller-kva.example"),
             ("用户@例え.jp", "用户@xn--r8jz45g.jp"),
-            ("a!#$%&'*+/=?^_`{|}~-z@shop.example", "a!#$%&'*+/=?^_`{|}~-z@shop.example"),
+            (
+                "a!#$%&'*+/=?^_`{|}~-z@shop.example",
+                "a!#$%&'*+/=?^_`{|}~-z@shop.example",
+            ),
             ("a@b.c.d.shop.example", "a@b.c.d.shop.example"),
             (&long, &long),
         ] {
-            assert_eq!((accepted(address), sent_to(address)), (Some(address.into()), Some(envelope.into())));
+            assert_eq!(
+                (accepted(address), sent_to(address)),
+                (Some(address.into()), Some(envelope.into()))
+            );
         }
         let longer = format!("a{long}");
         for address in [
@@ -188,19 +242,33 @@ mod tests {
             "jana@[192.0.2.1]",
             &longer,
         ] {
-            assert_eq!((accepted(address), sent_to(address)), (None, None), "{address}");
+            assert_eq!(
+                (accepted(address), sent_to(address)),
+                (None, None),
+                "{address}"
+            );
         }
         // lettre strips needless quotes, which would change the address.
         let quoted = r#""jana"@shop.example"#;
-        assert_eq!((accepted(quoted), sent_to(quoted)), (None, Some("jana@shop.example".to_owned())));
+        assert_eq!(
+            (accepted(quoted), sent_to(quoted)),
+            (None, Some("jana@shop.example".to_owned()))
+        );
     }
 
     #[test]
     fn an_unreadable_payload_is_a_conflict() {
-        for bad in
-            ["", "{}", r#"{"mail":{}}"#, &payload(None, "no address", "s"), &payload(None, "a@b.example\r\nx", "s")]
-        {
-            assert!(matches!(Email::read("msg_1", bad), Err(Failure::Conflict(_))), "{bad}");
+        for bad in [
+            "",
+            "{}",
+            r#"{"mail":{}}"#,
+            &payload(None, "no address", "s"),
+            &payload(None, "a@b.example\r\nx", "s"),
+        ] {
+            assert!(
+                matches!(Email::read("msg_1", bad), Err(Failure::Conflict(_))),
+                "{bad}"
+            );
         }
     }
 }

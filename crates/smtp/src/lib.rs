@@ -38,7 +38,10 @@ impl Mailers {
     /// `allow_private` permits private addresses and unencrypted connections.
     #[must_use]
     pub fn new(secrets: Secrets, allow_private: bool) -> Mailers {
-        Mailers { secrets, allow_private }
+        Mailers {
+            secrets,
+            allow_private,
+        }
     }
 
     /// Validates the settings and returns the mailer, without contacting the server.
@@ -49,7 +52,11 @@ impl Mailers {
         let settings = settings.into();
         match settings.kind {
             SANDBOX => Ok(Mailer::Sandbox),
-            SMTP => Ok(Mailer::Smtp(Box::new(Smtp::open(settings, &self.secrets, self.allow_private)?))),
+            SMTP => Ok(Mailer::Smtp(Box::new(Smtp::open(
+                settings,
+                &self.secrets,
+                self.allow_private,
+            )?))),
             other => Err(Failure::Misconfigured(format!(
                 "unknown mail connection kind '{other}'; expected one of: {}",
                 KINDS.join(", ")
@@ -72,18 +79,29 @@ impl Mailer {
     ///
     /// # Errors
     /// [`Failure::Unknown`] if the mail may have been accepted. With any other failure it was not.
-    pub async fn send(&self, email: &Email, until: Instant, before_content: impl FnOnce()) -> Result<Receipt, Failure> {
+    pub async fn send(
+        &self,
+        email: &Email,
+        until: Instant,
+        before_content: impl FnOnce(),
+    ) -> Result<Receipt, Failure> {
         match self {
             Mailer::Sandbox => {}
             Mailer::Smtp(smtp) => smtp.send(email, until, before_content).await?,
         }
-        Ok(Receipt { erp_reference: None, before: false, detail: "accepted by the mail server" })
+        Ok(Receipt {
+            erp_reference: None,
+            before: false,
+            detail: "accepted by the mail server",
+        })
     }
 
     /// Connects and logs in without sending anything, and describes the result.
     pub async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
         match self {
-            Mailer::Sandbox => Ok("the sandbox is built in; it accepts every mail and sends none".to_owned()),
+            Mailer::Sandbox => {
+                Ok("the sandbox is built in; it accepts every mail and sends none".to_owned())
+            }
             Mailer::Smtp(smtp) => smtp.ping(timeout).await,
         }
     }

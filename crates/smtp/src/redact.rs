@@ -33,7 +33,9 @@ fn replaced(reply: &str, address: &str) -> String {
 /// Like `strip_prefix`, ignoring case.
 fn strip_prefix<'a>(text: &'a str, address: &str) -> Option<&'a str> {
     let mut rest = text.chars();
-    let begins = address.chars().all(|wanted| rest.next().is_some_and(|found| is_same(found, wanted)));
+    let begins = address
+        .chars()
+        .all(|wanted| rest.next().is_some_and(|found| is_same(found, wanted)));
     begins.then_some(rest.as_str())
 }
 
@@ -48,15 +50,43 @@ mod tests {
     #[test]
     fn only_the_address_is_redacted_in_every_spelling() {
         for (address, reply, expected) in [
-            ("jana@shop.example", "<jana@shop.example>: unknown", "<the recipient>: unknown"),
-            ("Jana@shop.example", "<JANA@Shop.Example>: unknown", "<the recipient>: unknown"),
-            ("jana@shop.example", "jana@shop.example, JANA@SHOP.EXAMPLE", "the recipient, the recipient"),
-            ("jÜrgen@müller.example", "no Jürgen@MÜLLER.example", "no the recipient"),
-            ("jana@müller.example", "no JANA@XN--MLLER-KVA.EXAMPLE.", "no the recipient."),
-            ("jana@shop.example", "no ana@shop.example, ľ 😀 jana@shop", "no ana@shop.example, ľ 😀 jana@shop"),
+            (
+                "jana@shop.example",
+                "<jana@shop.example>: unknown",
+                "<the recipient>: unknown",
+            ),
+            (
+                "Jana@shop.example",
+                "<JANA@Shop.Example>: unknown",
+                "<the recipient>: unknown",
+            ),
+            (
+                "jana@shop.example",
+                "jana@shop.example, JANA@SHOP.EXAMPLE",
+                "the recipient, the recipient",
+            ),
+            (
+                "jÜrgen@müller.example",
+                "no Jürgen@MÜLLER.example",
+                "no the recipient",
+            ),
+            (
+                "jana@müller.example",
+                "no JANA@XN--MLLER-KVA.EXAMPLE.",
+                "no the recipient.",
+            ),
+            (
+                "jana@shop.example",
+                "no ana@shop.example, ľ 😀 jana@shop",
+                "no ana@shop.example, ľ 😀 jana@shop",
+            ),
             ("jana@shop.example", "", ""),
         ] {
-            assert_eq!(without(reply, &address.parse().expect("an address")), expected, "{reply}");
+            assert_eq!(
+                without(reply, &address.parse().expect("an address")),
+                expected,
+                "{reply}"
+            );
         }
     }
 }

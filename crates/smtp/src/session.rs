@@ -37,7 +37,9 @@ const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The RFC 3463 codes for a mailbox that is missing, full or disabled. Their texts may mention a
 /// quota, but it is not ours.
-const MAILBOX_CODES: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.2.1", "5.2.2", "5.2.3", "5.3.4"];
+const MAILBOX_CODES: [&str; 7] = [
+    "5.1.1", "5.1.2", "5.1.3", "5.2.1", "5.2.2", "5.2.3", "5.3.4",
+];
 
 /// The options of `mail set` that identify the sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,25 +96,41 @@ enum Stage {
 }
 
 impl Smtp {
-    pub(super) fn open(settings: Settings<'_>, secrets: &Secrets, allow_private: bool) -> Result<Smtp, Failure> {
+    pub(super) fn open(
+        settings: Settings<'_>,
+        secrets: &Secrets,
+        allow_private: bool,
+    ) -> Result<Smtp, Failure> {
         let misconfigured = |text: &str| Failure::Misconfigured(text.to_owned());
         let url = settings.url.and_then(|url| Url::parse(url).ok());
-        let url =
-            url.ok_or_else(|| misconfigured("the mail server's URL must look like smtp://mail.shop.example:587"))?;
+        let url = url.ok_or_else(|| {
+            misconfigured("the mail server's URL must look like smtp://mail.shop.example:587")
+        })?;
         let (encryption, port) = match url.scheme() {
             "smtps" => (Encryption::Implicit, 465),
             "smtp" => (Encryption::StartTls, 587),
-            _ => return Err(misconfigured("the mail server's URL must start with smtps:// or smtp://")),
+            _ => {
+                return Err(misconfigured(
+                    "the mail server's URL must start with smtps:// or smtp://",
+                ));
+            }
         };
         let host = address::host(&url, allow_private)?;
         if url.query().is_some() || !matches!(url.path(), "" | "/") {
-            return Err(misconfigured("the mail server's URL may contain only a host and a port"));
+            return Err(misconfigured(
+                "the mail server's URL may contain only a host and a port",
+            ));
         }
         let options = json::parse(settings.options.as_bytes()).ok();
         let option = |name: &str| options.as_ref().and_then(|options| options.text(name));
-        let from = option("from").and_then(|from| from.parse().ok()).and_then(|from: Mailbox| {
-            Some(Mailbox { email: email::in_ascii(from.email.as_ref()).parse().ok()?, ..from })
-        });
+        let from = option("from")
+            .and_then(|from| from.parse().ok())
+            .and_then(|from: Mailbox| {
+                Some(Mailbox {
+                    email: email::in_ascii(from.email.as_ref()).parse().ok()?,
+                    ..from
+                })
+            });
         Ok(Smtp {
             host,
             port: url.port().unwrap_or(port),
@@ -120,7 +138,9 @@ impl Smtp {
             allow_private,
             login: login(option("user"), settings.secret_name, secrets)?,
             from: from.ok_or_else(|| {
-                misconfigured("--from must be an email address, such as 'Shop <orders@shop.example>'")
+                misconfigured(
+                    "--from must be an email address, such as 'Shop <orders@shop.example>'",
+                )
             })?,
         })
     }
@@ -138,26 +158,39 @@ impl Smtp {
         let accepted = match accepted {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(self.failure(&error, Stage::Content, Some(email.recipient()))),
-            Err(_) => {
-                Err(Failure::Unknown("the mail server did not respond in time after the mail was sent".to_owned()))
-            }
+            Err(_) => Err(Failure::Unknown(
+                "the mail server did not respond in time after the mail was sent".to_owned(),
+            )),
         };
         quit(connection).await;
         accepted
     }
 
     pub(super) async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
-        let opened = tokio::time::timeout(timeout, self.open_session(Instant::now() + timeout)).await;
-        let connection =
-            opened.map_err(|_| Failure::NotDelivered("the mail server did not respond in time".to_owned()))??;
+        let opened =
+            tokio::time::timeout(timeout, self.open_session(Instant::now() + timeout)).await;
+        let connection = opened.map_err(|_| {
+            Failure::NotDelivered("the mail server did not respond in time".to_owned())
+        })??;
         let is_encrypted = self.encryption == Encryption::Implicit || connection.is_encrypted();
-        let encrypted = if is_encrypted { "encrypted" } else { "not encrypted" };
+        let encrypted = if is_encrypted {
+            "encrypted"
+        } else {
+            "not encrypted"
+        };
         quit(connection).await;
-        Ok(format!("the mail server is reachable; the connection is {encrypted}"))
+        Ok(format!(
+            "the mail server is reachable; the connection is {encrypted}"
+        ))
     }
 
     /// Everything before the content. On failure the mail was not sent.
-    async fn begin_mail(&self, email: &Email, mail: &Message, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
+    async fn begin_mail(
+        &self,
+        email: &Email,
+        mail: &Message,
+        until: Instant,
+    ) -> Result<AsyncSmtpConnection, Failure> {
         let mut connection = self.open_session(until).await?;
         let begun = self.send_envelope(&mut connection, email, mail).await;
         match begun {
@@ -177,10 +210,17 @@ impl Smtp {
     ) -> Result<(), Failure> {
         let recipient = email.recipient();
         let envelope = mail.envelope();
-        let ascii = envelope.from().into_iter().chain(envelope.to()).all(|address| address.to_string().is_ascii());
+        let ascii = envelope
+            .from()
+            .into_iter()
+            .chain(envelope.to())
+            .all(|address| address.to_string().is_ascii());
         let mut parameters = Vec::new();
         if !ascii {
-            if !server.server_info().supports_feature(Extension::SmtpUtfEight) {
+            if !server
+                .server_info()
+                .supports_feature(Extension::SmtpUtfEight)
+            {
                 let detail = "the mail server does not support non-ASCII addresses (SMTPUTF8)";
                 return Err(Failure::Rejected(detail.to_owned()));
             }
@@ -190,9 +230,17 @@ impl Smtp {
             Ok(_) => Ok(()),
             Err(error) => Err(self.failure(&error, stage, Some(recipient))),
         };
-        check(Stage::Setup, server.command(Mail::new(envelope.from().cloned(), parameters)).await)?;
+        check(
+            Stage::Setup,
+            server
+                .command(Mail::new(envelope.from().cloned(), parameters))
+                .await,
+        )?;
         for address in envelope.to() {
-            check(Stage::Recipient, server.command(Rcpt::new(address.clone(), Vec::new())).await)?;
+            check(
+                Stage::Recipient,
+                server.command(Rcpt::new(address.clone(), Vec::new())).await,
+            )?;
         }
         let reply = server.command(Data).await;
         // After any reply but 354 the server would read the content as commands (RFC 5321, section
@@ -200,7 +248,10 @@ impl Smtp {
         if let Ok(reply) = &reply
             && !reply.has_code(354)
         {
-            let detail = format!("the mail server replied {} to DATA instead of 354", reply.code());
+            let detail = format!(
+                "the mail server replied {} to DATA instead of 354",
+                reply.code()
+            );
             return Err(Failure::NotDelivered(detail));
         }
         check(Stage::Data, reply)
@@ -211,16 +262,21 @@ impl Smtp {
         let fail = |error: Error| self.failure(&error, Stage::Setup, None);
         let hello = ClientId::Domain(self.from.email.domain().to_owned());
         let stream = Box::new(self.connect(until).await?);
-        let mut connection = AsyncSmtpConnection::connect_with_transport(stream, &hello).await.map_err(fail)?;
+        let mut connection = AsyncSmtpConnection::connect_with_transport(stream, &hello)
+            .await
+            .map_err(fail)?;
         if self.encryption == Encryption::Implicit {
             // Already encrypted.
         } else if connection.can_starttls() {
             let tls = TlsParameters::new_rustls(self.host.clone()).map_err(fail)?;
-            connection.starttls(tls, &hello).await.map_err(|error| match fail(error) {
-                // No password was sent yet, so an early retry cannot lock the account.
-                Failure::Unauthorized(detail) => Failure::Unreachable(detail),
-                failure => failure,
-            })?;
+            connection
+                .starttls(tls, &hello)
+                .await
+                .map_err(|error| match fail(error) {
+                    // No password was sent yet, so an early retry cannot lock the account.
+                    Failure::Unauthorized(detail) => Failure::Unreachable(detail),
+                    failure => failure,
+                })?;
         } else if !self.allow_private {
             let detail = "the mail server offers no encryption (STARTTLS); \
                           without it mails are sent only with ORDERS_ERP_ALLOW_PRIVATE=on";
@@ -233,7 +289,8 @@ impl Smtp {
                 let none_fits = error.is_client();
                 if none_fits {
                     return Failure::Misconfigured(
-                        "the mail server supports neither PLAIN nor LOGIN authentication".to_owned(),
+                        "the mail server supports neither PLAIN nor LOGIN authentication"
+                            .to_owned(),
                     );
                 }
                 fail(error)
@@ -246,14 +303,19 @@ impl Smtp {
     async fn connect(&self, until: Instant) -> Result<Bounded, Failure> {
         let connect = Socket::connect(&self.host, self.port, self.allow_private, until);
         let socket = tokio::time::timeout(CONNECT_TIMEOUT, connect).await;
-        let socket = socket.map_err(|_| self.connection_failed())??.ok_or_else(|| self.connection_failed())?;
+        let socket = socket
+            .map_err(|_| self.connection_failed())??
+            .ok_or_else(|| self.connection_failed())?;
         let peer = socket.peer_addr().map_err(|_| self.connection_failed())?;
         if self.encryption == Encryption::StartTls {
             return Ok(Bounded::new(socket, peer));
         }
         let tls = socket::tls_config().map_err(|_| tls_rejected())?;
         let name = ServerName::try_from(self.host.clone()).map_err(|_| tls_rejected())?;
-        match TlsConnector::from(Arc::new(tls)).connect(name, socket).await {
+        match TlsConnector::from(Arc::new(tls))
+            .connect(name, socket)
+            .await
+        {
             Ok(stream) => Ok(Bounded::new(stream, peer)),
             Err(error) if is_invalid(&error) => Err(tls_rejected()),
             Err(_) => Err(self.connection_failed()),
@@ -261,7 +323,10 @@ impl Smtp {
     }
 
     fn connection_failed(&self) -> Failure {
-        Failure::NotDelivered(format!("the connection to '{}' failed before the mail was sent", self.host))
+        Failure::NotDelivered(format!(
+            "the connection to '{}' failed before the mail was sent",
+            self.host
+        ))
     }
 
     /// Classifies an error by its reply code and the stage of the session.
@@ -270,12 +335,18 @@ impl Smtp {
             return self.transport_failure(error, stage);
         };
         let text = error.source().map(ToString::to_string).unwrap_or_default();
-        let text = recipient.map_or_else(|| text.clone(), |recipient| redact::without(&text, recipient));
+        let text = recipient.map_or_else(
+            || text.clone(),
+            |recipient| redact::without(&text, recipient),
+        );
         let detail = format!("the mail server replied {code}: {}", shortened(&text));
         // Authentication required, or failed (RFC 4954, section 6).
         let wants_login = ["530", "535"].contains(&code.to_string().as_str());
         match stage {
-            _ if error.is_transient() => Failure::Unavailable { detail, retry_after: None },
+            _ if error.is_transient() => Failure::Unavailable {
+                detail,
+                retry_after: None,
+            },
             // "No SMTP service here" instead of a greeting (RFC 5321, section 3.1).
             Stage::Setup if code.to_string() == "554" => Failure::Unreachable(detail),
             // Transient, and a retry cannot lock the account.
@@ -289,7 +360,10 @@ impl Smtp {
             Stage::Data | Stage::Content if is_about_the_mail(&text) && !is_about_sender(&text) => {
                 Failure::Rejected(detail)
             }
-            Stage::Recipient | Stage::Data | Stage::Content => Failure::Unavailable { detail, retry_after: None },
+            Stage::Recipient | Stage::Data | Stage::Content => Failure::Unavailable {
+                detail,
+                retry_after: None,
+            },
         }
     }
 
@@ -297,10 +371,14 @@ impl Smtp {
     fn transport_failure(&self, error: &Error, stage: Stage) -> Failure {
         if stage == Stage::Content {
             return Failure::Unknown(
-                "the connection closed after the mail was sent and before the mail server replied".to_owned(),
+                "the connection closed after the mail was sent and before the mail server replied"
+                    .to_owned(),
             );
         }
-        let mut causes = successors(error.source(), |cause: &&(dyn std::error::Error + 'static)| (*cause).source());
+        let mut causes = successors(
+            error.source(),
+            |cause: &&(dyn std::error::Error + 'static)| (*cause).source(),
+        );
         if error.is_tls() || causes.any(|cause| cause.downcast_ref().is_some_and(is_invalid)) {
             return tls_rejected();
         }
@@ -330,7 +408,11 @@ fn is_about_sender(text: &str) -> bool {
         "server error",
         "authentication required",
     ];
-    mentions(text, &["5.1.7", "5.1.8", "5.3.1", "5.3.2", "5.3.5", "5.4.5"], &known)
+    mentions(
+        text,
+        &["5.1.7", "5.1.8", "5.3.1", "5.3.2", "5.3.5", "5.4.5"],
+        &known,
+    )
 }
 
 /// Whether a rejection concerns the recipient or the content (RFC 3463, section 3).
@@ -338,13 +420,22 @@ fn is_about_the_mail(text: &str) -> bool {
     mentions(
         text,
         &["5.1.", "5.2.", "5.3.4", "5.6."],
-        &["recipient", "address", "mailbox", "spam", "virus", "content", "policy"],
+        &[
+            "recipient",
+            "address",
+            "mailbox",
+            "spam",
+            "virus",
+            "content",
+            "policy",
+        ],
     )
 }
 
 fn mentions(text: &str, codes: &[&str], known: &[&str]) -> bool {
     let text = text.to_lowercase();
-    codes.iter().any(|code| text.starts_with(code)) || known.iter().any(|known| text.contains(known))
+    codes.iter().any(|code| text.starts_with(code))
+        || known.iter().any(|known| text.contains(known))
 }
 
 /// rustls reports a rejected certificate or handshake as invalid data.
@@ -353,31 +444,46 @@ fn is_invalid(error: &io::Error) -> bool {
 }
 
 fn tls_rejected() -> Failure {
-    Failure::Unreachable("the TLS handshake with the mail server failed, or its certificate is invalid".to_owned())
+    Failure::Unreachable(
+        "the TLS handshake with the mail server failed, or its certificate is invalid".to_owned(),
+    )
 }
 
-fn login(user: Option<&str>, secret_name: Option<&str>, secrets: &Secrets) -> Result<Option<Credentials>, Failure> {
+fn login(
+    user: Option<&str>,
+    secret_name: Option<&str>,
+    secrets: &Secrets,
+) -> Result<Option<Credentials>, Failure> {
     let misconfigured = |text: String| Failure::Misconfigured(text);
     match (user, secret_name) {
         (None, None) => Ok(None),
         (Some(user), Some(_)) if user.is_empty() || user.contains(char::is_control) => {
-            Err(misconfigured("--user must be a non-empty login name without control characters".to_owned()))
+            Err(misconfigured(
+                "--user must be a non-empty login name without control characters".to_owned(),
+            ))
         }
         (Some(user), Some(name)) => match secrets.get(name) {
             None => Err(misconfigured(format!("the variable {name} is not set"))),
             Some("") => Err(misconfigured(format!("the variable {name} is empty"))),
             Some(secret) => Ok(Some(Credentials::new(user.to_owned(), secret.to_owned()))),
         },
-        _ => Err(misconfigured("a login needs both --user and --secret-env".to_owned())),
+        _ => Err(misconfigured(
+            "a login needs both --user and --secret-env".to_owned(),
+        )),
     }
 }
 
 /// Applies the deadline to the steps before the content.
-async fn before_deadline<T>(until: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+async fn before_deadline<T>(
+    until: Instant,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     match tokio::time::timeout_at(until.into(), work).await {
         // After a freeze, ready work wins against an expired timer, so check the clock too.
         Ok(result) if until.elapsed().is_zero() => result,
-        _ => Err(Failure::NotDelivered("the mail server did not respond in time, before the mail was sent".to_owned())),
+        _ => Err(Failure::NotDelivered(
+            "the mail server did not respond in time, before the mail was sent".to_owned(),
+        )),
     }
 }
 

@@ -20,14 +20,21 @@ impl Session<'_> {
     /// idempotent: if it is added twice, the next attempt adds a line that compensates.
     async fn add_rounding(&self, sale: &Json, rounding: &Order) -> Result<Json, Failure> {
         let catalogue = catalogue::fetch(&self.fetcher(), rounding).await?;
-        let mapping = Mapping { order: rounding, catalogue: &catalogue, options: self.options, shop: &self.shop };
+        let mapping = Mapping {
+            order: rounding,
+            catalogue: &catalogue,
+            options: self.options,
+            shop: &self.shop,
+        };
         let change = Json::object([("lines", value::create(mapping.lines()?))]);
         let id = value::id(sale, &["id"]).ok_or_else(no_id)?;
         match self.rest.update(SALE, id, &change, FIELDS).await? {
             Reply::Done(sale) => Ok(sale),
             Reply::Rejected(text) => {
                 let name = sale::name(sale).unwrap_or_default();
-                Err(Failure::Conflict(format!("the ERP's sale ({name}) rejected the rounding line: {text}")))
+                Err(Failure::Conflict(format!(
+                    "the ERP's sale ({name}) rejected the rounding line: {text}"
+                )))
             }
             Reply::Missing => Err(super::not_visible()),
         }
@@ -40,26 +47,43 @@ impl Session<'_> {
         order: &Order,
         attempt: i32,
     ) -> Result<Option<String>, Failure> {
-        let mut sale = self
-            .find(reference)
-            .await?
-            .ok_or_else(|| Failure::Unknown("the ERP accepted the sale, but it is not visible yet".to_owned()))?;
+        let mut sale = self.find(reference).await?.ok_or_else(|| {
+            Failure::Unknown("the ERP accepted the sale, but it is not visible yet".to_owned())
+        })?;
         if let Some(remainder) = sale::rounding(&sale, order)? {
-            sale = self.add_rounding(&sale, &comparison::rounding_line(order, remainder)).await?;
+            sale = self
+                .add_rounding(&sale, &comparison::rounding_line(order, remainder))
+                .await?;
             if let Some(remainder) = sale::rounding(&sale, order)? {
                 let name = sale::name(&sale).unwrap_or_default();
-                return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
+                return Err(Failure::Conflict(format!(
+                    "the ERP's sale ({name}) still lacks {remainder} of its total"
+                )));
             }
         }
-        self.advance_to(self.options.sales.target_of(order.waits_for_payment()), sale, reference, attempt).await
+        self.advance_to(
+            self.options.sales.target_of(order.waits_for_payment()),
+            sale,
+            reference,
+            attempt,
+        )
+        .await
     }
 
     /// Confirms the quotation of an order that was held for its payment.
     pub(super) async fn release_hold(&self, delivery: &Outgoing) -> Result<(), Failure> {
         // Reporting a missing sale is left to the payment.
-        let Some(sale) = self.find(&delivery.reference).await? else { return Ok(()) };
+        let Some(sale) = self.find(&delivery.reference).await? else {
+            return Ok(());
+        };
         if state(&sale) != "cancelled" {
-            self.advance_to(self.options.sales.target, sale, &delivery.reference, delivery.number).await?;
+            self.advance_to(
+                self.options.sales.target,
+                sale,
+                &delivery.reference,
+                delivery.number,
+            )
+            .await?;
         }
         Ok(())
     }
@@ -70,15 +94,27 @@ impl Session<'_> {
         let find = async || self.find(&delivery.reference).await?.ok_or_else(gone);
         let mut sale = find().await?;
         if state(&sale) == "cancelled" {
-            self.rest.press(SALE, value::id(&sale, &["id"]).ok_or_else(no_id)?, "draft", FIELDS).await?;
+            self.rest
+                .press(
+                    SALE,
+                    value::id(&sale, &["id"]).ok_or_else(no_id)?,
+                    "draft",
+                    FIELDS,
+                )
+                .await?;
             sale = find().await?;
         }
         if self.is_cancelled(&sale).await? {
             let name = sale::name(&sale).unwrap_or_default();
-            return Err(Failure::Rejected(format!("the ERP cannot reopen the sale {name}; enter a new one there")));
+            return Err(Failure::Rejected(format!(
+                "the ERP cannot reopen the sale {name}; enter a new one there"
+            )));
         }
         let target = self.options.sales.target_of(delivery.content.held);
-        Ok(Receipt::created(self.advance_to(target, sale, &delivery.reference, delivery.number).await?))
+        Ok(Receipt::created(
+            self.advance_to(target, sale, &delivery.reference, delivery.number)
+                .await?,
+        ))
     }
 
     /// Advances the sale state by state, and returns its name.
@@ -103,12 +139,14 @@ impl Session<'_> {
                     Reply::Done(_) => "it gave no reason".to_owned(),
                     Reply::Missing => return Err(super::not_visible()),
                 };
-                let detail = format!("the ERP has the sale ({name}, {before}) and does not {button} it: {text}");
+                let detail = format!(
+                    "the ERP has the sale ({name}, {before}) and does not {button} it: {text}"
+                );
                 return Err(match button {
                     "process" if attempt < PROCESSED_BY_ATTEMPT => Failure::Unknown(detail),
-                    "process" => {
-                        Failure::Conflict(format!("press Process there if it is still Confirmed, then retry; {detail}"))
-                    }
+                    "process" => Failure::Conflict(format!(
+                        "press Process there if it is still Confirmed, then retry; {detail}"
+                    )),
                     _ => Failure::Conflict(detail),
                 });
             }

@@ -53,7 +53,12 @@ impl Caches {
 }
 
 impl Cache {
-    pub(super) fn get(&self, model: &'static str, key: &str, now: Option<Timestamp>) -> Option<Json> {
+    pub(super) fn get(
+        &self,
+        model: &'static str,
+        key: &str,
+        now: Option<Timestamp>,
+    ) -> Option<Json> {
         let (responses, _) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, response) = responses.get(&(model, key.to_owned()))?;
         // If the clock was set back, treat the entry as expired.
@@ -65,7 +70,13 @@ impl Cache {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
     }
 
-    pub(super) fn put(&self, model: &'static str, key: &str, response: &Json, now: Option<Timestamp>) {
+    pub(super) fn put(
+        &self,
+        model: &'static str,
+        key: &str,
+        response: &Json,
+        now: Option<Timestamp>,
+    ) {
         let Some(now) = now else { return };
         let response = response.to_string();
         let (responses, bytes) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -114,22 +125,50 @@ pub(super) struct Catalogue {
 /// Fetches the master data of an order.
 pub(super) async fn fetch(fetcher: &Fetcher<'_>, order: &Order) -> Result<Catalogue, Failure> {
     let options = fetcher.options;
-    let codes = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).map(str::to_owned).collect();
-    let mut catalogue = Catalogue { products: fetcher.products(codes).await?, ..Catalogue::default() };
-    for code in order.items.iter().map(|line| &line.unit).collect::<BTreeSet<_>>() {
-        catalogue.units.insert(code.clone(), fetcher.units(code).await?);
+    let codes = order
+        .items
+        .iter()
+        .filter_map(|line| options.sales.skus.code_of(line))
+        .map(str::to_owned)
+        .collect();
+    let mut catalogue = Catalogue {
+        products: fetcher.products(codes).await?,
+        ..Catalogue::default()
+    };
+    for code in order
+        .items
+        .iter()
+        .map(|line| &line.unit)
+        .collect::<BTreeSet<_>>()
+    {
+        catalogue
+            .units
+            .insert(code.clone(), fetcher.units(code).await?);
     }
     if order.items.iter().any(|line| !line.taxes.is_empty()) {
         catalogue.taxes = fetcher.taxes().await?;
     }
-    let addresses = [&order.billing_address, &order.shipping_address].into_iter().flatten();
-    let countries = addresses.filter_map(|address| address.country.clone()).collect();
-    let found = fetcher.by_text("country.country", "code", countries, &["code"]).await?;
-    catalogue.countries =
-        found.into_iter().filter_map(|(code, rows)| Some((code, value::id(rows.first()?, &["id"])?))).collect();
+    let addresses = [&order.billing_address, &order.shipping_address]
+        .into_iter()
+        .flatten();
+    let countries = addresses
+        .filter_map(|address| address.country.clone())
+        .collect();
+    let found = fetcher
+        .by_text("country.country", "code", countries, &["code"])
+        .await?;
+    catalogue.countries = found
+        .into_iter()
+        .filter_map(|(code, rows)| Some((code, value::id(rows.first()?, &["id"])?)))
+        .collect();
     let currency = BTreeSet::from([order.currency.clone()]);
-    let found = fetcher.by_text("currency.currency", "code", currency, &["code"]).await?;
-    catalogue.currency = found.values().flatten().find_map(|row| value::id(row, &["id"]));
+    let found = fetcher
+        .by_text("currency.currency", "code", currency, &["code"])
+        .await?;
+    catalogue.currency = found
+        .values()
+        .flatten()
+        .find_map(|row| value::id(row, &["id"]));
     Ok(catalogue)
 }
 
@@ -143,13 +182,29 @@ pub(super) struct Fetcher<'a> {
 }
 
 impl Fetcher<'_> {
-    async fn products(&self, codes: BTreeSet<String>) -> Result<HashMap<String, Vec<Product>>, Failure> {
-        let fields = ["code", "sale_price_uom", "sale_uom.digits", "template.account_category.customer_taxes_used"];
-        let found = self.by_text("product.product", "code", codes, &fields).await?;
+    async fn products(
+        &self,
+        codes: BTreeSet<String>,
+    ) -> Result<HashMap<String, Vec<Product>>, Failure> {
+        let fields = [
+            "code",
+            "sale_price_uom",
+            "sale_uom.digits",
+            "template.account_category.customer_taxes_used",
+        ];
+        let found = self
+            .by_text("product.product", "code", codes, &fields)
+            .await?;
         // Tryton omits fields that the user may not read. A product that is not for sale has null.
-        if found.values().flatten().any(|row| row.get("sale_uom").is_none()) {
+        if found
+            .values()
+            .flatten()
+            .any(|row| row.get("sale_uom").is_none())
+        {
             self.cache.clear();
-            return Err(Failure::Misconfigured(format!("{NO_RIGHT} read the units of products (product.uom)")));
+            return Err(Failure::Misconfigured(format!(
+                "{NO_RIGHT} read the units of products (product.uom)"
+            )));
         }
         let product = |row: &Json| {
             let taxes = match value::at(row, &["template", "account_category"]) {
@@ -166,11 +221,18 @@ impl Fetcher<'_> {
                 taxes,
             })
         };
-        Ok(found.into_iter().map(|(code, rows)| (code, rows.iter().filter_map(product).collect())).collect())
+        Ok(found
+            .into_iter()
+            .map(|(code, rows)| (code, rows.iter().filter_map(product).collect()))
+            .collect())
     }
 
     /// What `source` can be mapped to.
-    pub(super) async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
+    pub(super) async fn candidates(
+        &self,
+        source: &Source,
+        search: &str,
+    ) -> Result<Vec<Candidate>, Failure> {
         if let Source::Tax(name) = source {
             return Ok(tax::candidates(&self.taxes().await?, name));
         }
@@ -180,16 +242,34 @@ impl Fetcher<'_> {
             value::condition("code", "!=", Json::Null),
             value::list([Json::from("OR"), contains("code"), contains("name")]),
         ]);
-        let (rows, _) = self.rest.page("product.product", domain, &["code", "name"], Some(MAX_CANDIDATES)).await?;
-        let candidate =
-            |row: &Json| Some(Candidate { target: row.text("code")?.to_owned(), name: shortened(row.text("name")?) });
+        let (rows, _) = self
+            .rest
+            .page(
+                "product.product",
+                domain,
+                &["code", "name"],
+                Some(MAX_CANDIDATES),
+            )
+            .await?;
+        let candidate = |row: &Json| {
+            Some(Candidate {
+                target: row.text("code")?.to_owned(),
+                name: shortened(row.text("name")?),
+            })
+        };
         Ok(rows.iter().filter_map(candidate).collect())
     }
 
     /// The units that match a UN/ECE code. Pieces match none unless the options name one.
     async fn units(&self, code: &str) -> Result<Vec<Unit>, Failure> {
         const MODEL: &str = "product.uom";
-        let domain = match self.options.sales.units.iter().find(|Named(known, _)| known == code) {
+        let domain = match self
+            .options
+            .sales
+            .units
+            .iter()
+            .find(|Named(known, _)| known == code)
+        {
             Some(Named(_, id)) => value::condition("id", "=", value::integer(i64::from(*id))),
             None => match units::symbol(code) {
                 Some(symbol) => value::condition("symbol", "=", Json::from(symbol)),
@@ -205,7 +285,11 @@ impl Fetcher<'_> {
         let of_sales = value::list([
             Json::from("OR"),
             value::condition("group", "=", Json::Null),
-            value::condition("group.kind", "in", value::list([Json::from("sale"), Json::from("both")])),
+            value::condition(
+                "group.kind",
+                "in",
+                value::list([Json::from("sale"), Json::from("both")]),
+            ),
         ]);
         let domain = value::list([
             value::condition("company", "=", value::integer(self.shop.company)),
@@ -213,11 +297,18 @@ impl Fetcher<'_> {
             value::condition("parent", "=", Json::Null),
             of_sales,
         ]);
-        let rows = self.cached_search("account.tax", "", domain, &["name", "rate"]).await?;
+        let rows = self
+            .cached_search("account.tax", "", domain, &["name", "rate"])
+            .await?;
         let tax = |row: &Json| {
             let id = value::id(row, &["id"])?;
             let name = shortened(row.text("name").unwrap_or_default());
-            Some(Tax::new(id, name, value::decimal(row, &["rate"])?.checked_mul(Decimal::ONE_HUNDRED)?, false))
+            Some(Tax::new(
+                id,
+                name,
+                value::decimal(row, &["rate"])?.checked_mul(Decimal::ONE_HUNDRED)?,
+                false,
+            ))
         };
         let mut taxes: Vec<Tax> = rows.iter().filter_map(tax).collect();
         // The options may name a compound tax, which the search does not return.
@@ -268,7 +359,8 @@ impl Fetcher<'_> {
                 }
             }
             for (text, rows) in responses {
-                self.cache.put(model, &text, &Json::Array(rows.clone()), self.now);
+                self.cache
+                    .put(model, &text, &Json::Array(rows.clone()), self.now);
                 keep(text, rows)?;
             }
         }
@@ -287,7 +379,8 @@ impl Fetcher<'_> {
         }
         let rows = self.rest.search(model, domain, fields).await?;
         if !rows.is_empty() {
-            self.cache.put(model, key, &Json::Array(rows.clone()), self.now);
+            self.cache
+                .put(model, key, &Json::Array(rows.clone()), self.now);
         }
         Ok(rows)
     }
@@ -316,7 +409,10 @@ fn batches(texts: Vec<String>) -> Vec<Vec<String>> {
 
 fn unit(row: &Json) -> Option<Unit> {
     let digits = u32::try_from(value::id(row, &["digits"])?).ok()?;
-    Some(Unit { id: value::id(row, &["id"])?, digits })
+    Some(Unit {
+        id: value::id(row, &["id"])?,
+        digits,
+    })
 }
 
 #[cfg(test)]
@@ -325,12 +421,21 @@ mod tests {
 
     #[test]
     fn batches_fit_in_a_url_and_lose_no_code() {
-        let codes: Vec<String> = (0..1_000).map(|number| format!("SKU-{number:04}")).collect();
+        let codes: Vec<String> = (0..1_000)
+            .map(|number| format!("SKU-{number:04}"))
+            .collect();
         let batched = batches(codes.clone());
-        assert!(batched.iter().all(|batch| batch.iter().map(|code| code.len() + 3).sum::<usize>() <= 1_500));
+        assert!(
+            batched
+                .iter()
+                .all(|batch| batch.iter().map(|code| code.len() + 3).sum::<usize>() <= 1_500)
+        );
         assert_eq!(batched.concat(), codes);
         let longest = vec!["Ж".repeat(255), "😀".repeat(255), "A".to_owned()];
-        assert_eq!(batches(longest.clone()), [vec![longest[0].clone()], longest[1..].to_vec()]);
+        assert_eq!(
+            batches(longest.clone()),
+            [vec![longest[0].clone()], longest[1..].to_vec()]
+        );
     }
 
     #[test]
@@ -340,7 +445,9 @@ mod tests {
         let response = "x".repeat(super::CACHE_BYTES / 2).into();
         let known = ["a", "b", "c"].map(|key| {
             cache.put("product", key, &response, now);
-            cache.get("product", "a", now).is_some_and(|known| known == response)
+            cache
+                .get("product", "a", now)
+                .is_some_and(|known| known == response)
         });
         assert_eq!(known, [true, true, false]);
     }

@@ -41,7 +41,8 @@ const TRACKING: &[&str] = &[
 impl Session<'_> {
     pub(super) async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
         // Tryton silently omits what the user may not read.
-        self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales").await?;
+        self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales")
+            .await?;
         let changed = |field| condition(field, ">=", value::instant(since));
         let mut fields = FIELDS.to_vec();
         let mut touched = vec![Json::from("OR"), changed("shipments.write_date")];
@@ -50,21 +51,43 @@ impl Session<'_> {
             fields.extend(TRACKING);
             touched.push(changed("shipments.packages.write_date"));
         }
-        let shipped = list([condition("shipments.state", "in", list(SHIPPED_STATES.map(Json::from))), list(touched)]);
-        let nothing_to_ship = list([condition("shipment_state", "=", Json::from("none")), changed("write_date")]);
+        let shipped = list([
+            condition(
+                "shipments.state",
+                "in",
+                list(SHIPPED_STATES.map(Json::from)),
+            ),
+            list(touched),
+        ]);
+        let nothing_to_ship = list([
+            condition("shipment_state", "=", Json::from("none")),
+            changed("write_date"),
+        ]);
         let domain = list([
-            condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
+            condition(
+                "web_shop",
+                "=",
+                value::integer(i64::from(self.options.web_shop)),
+            ),
             condition("id", ">", value::integer(after)),
             list([Json::from("OR"), shipped, nothing_to_ship]),
         ]);
         let (rows, erp_time) = self.rest.page(SALE, domain, &fields, Some(PAGE)).await?;
-        Ok(Changes::page(&rows, rows.iter().filter_map(changed_sale).collect(), erp_time))
+        Ok(Changes::page(
+            &rows,
+            rows.iter().filter_map(changed_sale).collect(),
+            erp_time,
+        ))
     }
 }
 
 fn changed_sale(sale: &Json) -> Option<ChangedSale> {
-    let lines: Vec<SoldLine> = records(sale, "lines").iter().filter_map(sold_line).collect();
-    let has_only_services = ["processing", "done"].contains(&state(sale)) && lines.iter().all(|line| line.is_service);
+    let lines: Vec<SoldLine> = records(sale, "lines")
+        .iter()
+        .filter_map(sold_line)
+        .collect();
+    let has_only_services =
+        ["processing", "done"].contains(&state(sale)) && lines.iter().all(|line| line.is_service);
     Some(ChangedSale {
         reference: sale.text("web_id")?.to_owned(),
         cancelled: state(sale) == "cancelled" || is_abandoned(sale),
@@ -82,14 +105,24 @@ fn changed_sale(sale: &Json) -> Option<ChangedSale> {
 }
 
 fn sold_line(line: &Json) -> Option<SoldLine> {
-    let shipment = |one: &Json| one.text("shipment")?.strip_prefix(SHIPMENT)?.strip_prefix(',')?.parse::<i64>().ok();
-    let moves = records(line, "moves").iter().filter(|one| state(one) != "cancelled");
+    let shipment = |one: &Json| {
+        one.text("shipment")?
+            .strip_prefix(SHIPMENT)?
+            .strip_prefix(',')?
+            .parse::<i64>()
+            .ok()
+    };
+    let moves = records(line, "moves")
+        .iter()
+        .filter(|one| state(one) != "cancelled");
     Some(SoldLine {
         id: id(line, &["id"])?,
         sku: Some(text(line, &["product", "code"])?.to_owned()),
         qty: quantity(line, "quantity")?,
         is_service: text(line, &["product", "type"]) == Some("service"),
-        moves: moves.filter_map(|one| shipment(one).zip(quantity(one, "quantity"))).collect(),
+        moves: moves
+            .filter_map(|one| shipment(one).zip(quantity(one, "quantity")))
+            .collect(),
         ..SoldLine::default()
     })
 }
@@ -97,11 +130,16 @@ fn sold_line(line: &Json) -> Option<SoldLine> {
 /// Prefers the packages' tracking numbers to the shipment's. Tryton stores no time of shipping.
 fn parcel(shipment: &Json) -> Option<Parcel> {
     let packages = records(shipment, "packages");
-    let mut numbers: Vec<&str> = packages.iter().filter_map(|one| text(one, &["shipping_reference"])).collect();
+    let mut numbers: Vec<&str> = packages
+        .iter()
+        .filter_map(|one| text(one, &["shipping_reference"]))
+        .collect();
     if numbers.is_empty() {
         numbers.extend(text(shipment, &["shipping_reference"]));
     }
-    let url = packages.iter().find_map(|one| text(one, &["shipping_tracking_url"]));
+    let url = packages
+        .iter()
+        .find_map(|one| text(one, &["shipping_tracking_url"]));
     Some(Parcel {
         id: id(shipment, &["id"])?,
         number: shipment.text("number")?.to_owned(),

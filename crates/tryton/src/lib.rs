@@ -14,7 +14,8 @@ use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
 use connector::erp::payment::{Entry, entry};
 use connector::erp::{
-    Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Verification, tax, unsupported,
+    Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Verification, tax,
+    unsupported,
 };
 use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
@@ -77,7 +78,12 @@ impl Driver for TrytonDriver {
 
     fn capabilities(&self) -> Capabilities {
         // A confirmed sale is read-only in Tryton.
-        Capabilities { amends: false, reopens: true, withdraws_refunds: false, ships_refunded_goods: true }
+        Capabilities {
+            amends: false,
+            reopens: true,
+            withdraws_refunds: false,
+            ships_refunded_goods: true,
+        }
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -132,37 +138,83 @@ impl Tryton {
         let rest = now.map_or_else(|| self.rest.clone(), |now| self.rest.at(now));
         let shop = self.shop(&rest, now).await?;
         let rest = rest.with("company", value::integer(shop.company));
-        Ok(Session { rest, shop, options: &self.options, cache: &self.cache, now })
+        Ok(Session {
+            rest,
+            shop,
+            options: &self.options,
+            cache: &self.cache,
+            now,
+        })
     }
 
     async fn shop(&self, rest: &Rest, now: Option<Timestamp>) -> Result<Shop, Failure> {
         let id = self.options.web_shop;
         let known = self.cache.get(SHOP, &id.to_string(), now);
-        let row = if let Some(row) = known { row } else { self.fetch_shop(rest, now).await? };
-        let text = |path: &[&str]| value::at(&row, path).and_then(Json::as_text).unwrap_or_default().to_owned();
+        let row = if let Some(row) = known {
+            row
+        } else {
+            self.fetch_shop(rest, now).await?
+        };
+        let text = |path: &[&str]| {
+            value::at(&row, path)
+                .and_then(Json::as_text)
+                .unwrap_or_default()
+                .to_owned()
+        };
         let company = value::id(&row, &["company", "id"]);
-        let company = company
-            .ok_or_else(|| Failure::Misconfigured(format!("the API user does not see the company of web shop {id}")))?;
-        if let Some(other) = self.options.company.filter(|other| i64::from(*other) != company) {
+        let company = company.ok_or_else(|| {
+            Failure::Misconfigured(format!(
+                "the API user does not see the company of web shop {id}"
+            ))
+        })?;
+        if let Some(other) = self
+            .options
+            .company
+            .filter(|other| i64::from(*other) != company)
+        {
             return Err(Failure::Misconfigured(format!(
                 "web shop {id} belongs to company {company}, not to company {other}"
             )));
         }
         let company_name = text(&["company", "party", "name"]);
-        Ok(Shop { name: text(&["name"]), company, company_name, currency: text(&["company", "currency", "code"]) })
+        Ok(Shop {
+            name: text(&["name"]),
+            company,
+            company_name,
+            currency: text(&["company", "currency", "code"]),
+        })
     }
 
     async fn fetch_shop(&self, rest: &Rest, now: Option<Timestamp>) -> Result<Json, Failure> {
         let id = self.options.web_shop;
-        let row = rest.record(SHOP, i64::from(id), &["name", "company.party.name", "company.currency.code"]).await?;
+        let row = rest
+            .record(
+                SHOP,
+                i64::from(id),
+                &["name", "company.party.name", "company.currency.code"],
+            )
+            .await?;
         let Some(row) = row else {
-            let rows = rest.search(SHOP, value::list([]), &["name"]).await.unwrap_or_default();
-            let shops =
-                rows.iter().filter_map(|row| Some(format!("{} '{}'", value::id(row, &["id"])?, row.text("name")?)));
+            let rows = rest
+                .search(SHOP, value::list([]), &["name"])
+                .await
+                .unwrap_or_default();
+            let shops = rows.iter().filter_map(|row| {
+                Some(format!(
+                    "{} '{}'",
+                    value::id(row, &["id"])?,
+                    row.text("name")?
+                ))
+            });
             let shops = shops.collect::<Vec<_>>().join(", ");
-            let shops =
-                if shops.is_empty() { "none; check the name of the database in the URL".to_owned() } else { shops };
-            return Err(Failure::Unreachable(format!("there is no web shop {id}; the API user sees {shops}")));
+            let shops = if shops.is_empty() {
+                "none; check the name of the database in the URL".to_owned()
+            } else {
+                shops
+            };
+            return Err(Failure::Unreachable(format!(
+                "there is no web shop {id}; the API user sees {shops}"
+            )));
         };
         // Every company has a currency. Do not cache a row that lacks it for want of a permission.
         if value::at(&row, &["company", "currency", "code"]).is_some() {
@@ -175,7 +227,10 @@ impl Tryton {
     /// a company that the user lacks. Also clears the cache, since the fix is often a new tax or
     /// price.
     async fn verify_rejection(&self, failure: Failure) -> Failure {
-        if !matches!(failure.kind(), FailureKind::Rejected | FailureKind::Conflict) {
+        if !matches!(
+            failure.kind(),
+            FailureKind::Rejected | FailureKind::Conflict
+        ) {
             return failure;
         }
         self.cache.clear();
@@ -192,8 +247,12 @@ impl Tryton {
             other => other,
         })?;
         session.check_rights().await?;
-        let Shop { name, company_name, .. } = &session.shop;
-        Ok(format!("Tryton is reachable: web shop '{name}' of {company_name}, and the key may write sales"))
+        let Shop {
+            name, company_name, ..
+        } = &session.shop;
+        Ok(format!(
+            "Tryton is reachable: web shop '{name}' of {company_name}, and the key may write sales"
+        ))
     }
 }
 
@@ -201,18 +260,32 @@ impl Session<'_> {
     /// Tryton reports a missing permission like an invalid order, and no order may be rejected for
     /// that.
     async fn check_rights(&self) -> Result<(), Failure> {
-        self.require(&MODELS, &["read", "create", "write"], "Sales").await
+        self.require(&MODELS, &["read", "create", "write"], "Sales")
+            .await
     }
 
     /// Verifies that the API user has `rights` on `models`. `group` is suggested if not.
     async fn require(&self, models: &[&str], rights: &[&str], group: &str) -> Result<(), Failure> {
-        let query = Json::object([("models", value::list(models.iter().copied().map(Json::from)))]);
-        let Reply::Done(access) = self.rest.call("ir.model.access", "get_access", &query).await? else {
-            return Err(Failure::Misconfigured("could not read the permissions of the API user".to_owned()));
+        let query = Json::object([(
+            "models",
+            value::list(models.iter().copied().map(Json::from)),
+        )]);
+        let Reply::Done(access) = self
+            .rest
+            .call("ir.model.access", "get_access", &query)
+            .await?
+        else {
+            return Err(Failure::Misconfigured(
+                "could not read the permissions of the API user".to_owned(),
+            ));
         };
         // On a database without booleans, Tryton returns 1.
         let allowed = |response: &Json| {
-            response.as_bool().unwrap_or_else(|| response.as_number().is_some_and(|number| number.as_str() != "0"))
+            response.as_bool().unwrap_or_else(|| {
+                response
+                    .as_number()
+                    .is_some_and(|number| number.as_str() != "0")
+            })
         };
         for model in models {
             for right in rights {
@@ -229,15 +302,26 @@ impl Session<'_> {
     /// Reads the sale of a reference.
     async fn find(&self, reference: &str) -> Result<Option<Json>, Failure> {
         let domain = value::list([
-            value::condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
+            value::condition(
+                "web_shop",
+                "=",
+                value::integer(i64::from(self.options.web_shop)),
+            ),
             value::condition("web_id", "=", Json::from(reference)),
         ]);
-        Ok(self.rest.search(SALE, domain, FIELDS).await?.into_iter().next())
+        Ok(self
+            .rest
+            .search(SALE, domain, FIELDS)
+            .await?
+            .into_iter()
+            .next())
     }
 
     /// Finds the sale and verifies that it matches, allowing for rounding in a draft.
     async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
-        let Some(sale) = self.find(reference).await? else { return Ok(None) };
+        let Some(sale) = self.find(reference).await? else {
+            return Ok(None);
+        };
         if self.is_cancelled(&sale).await? {
             return Err(cancelled(&sale));
         }
@@ -247,8 +331,14 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let created = self.create_once(delivery).await;
-        if let Err(Failure::Rejected(text) | Failure::Unmapped { kind: FailureKind::Rejected, detail: text, .. }) =
-            &created
+        if let Err(
+            Failure::Rejected(text)
+            | Failure::Unmapped {
+                kind: FailureKind::Rejected,
+                detail: text,
+                ..
+            },
+        ) = &created
         {
             self.check_rights().await?;
             // Some orders need further permissions, such as creating a phone number.
@@ -267,7 +357,12 @@ impl Session<'_> {
         }
         // Map the lines first, so that an invalid order leaves no customer behind.
         let catalogue = self.catalogue_for(&order).await?;
-        let mapping = Mapping { order: &order, catalogue: &catalogue, options: self.options, shop: &self.shop };
+        let mapping = Mapping {
+            order: &order,
+            catalogue: &catalogue,
+            options: self.options,
+            shop: &self.shop,
+        };
         let code = party::code(&order, self.options.web_shop, &delivery.reference);
         let buyer = party::buyer(&self.rest, &order, &code, &catalogue.countries).await?;
         let sale = mapping.sale(&delivery.reference, delivery.content.occurred_at, &buyer)?;
@@ -281,7 +376,9 @@ impl Session<'_> {
                 Some(receipt) => Ok(receipt),
                 None => Err(Failure::Rejected(text)),
             },
-            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales endpoint at this URL".to_owned())),
+            Reply::Missing => Err(Failure::Unreachable(
+                "the ERP has no sales endpoint at this URL".to_owned(),
+            )),
         }
     }
 
@@ -289,8 +386,16 @@ impl Session<'_> {
     /// because the cache may lack a new tax.
     async fn catalogue_for(&self, order: &Order) -> Result<Catalogue, Failure> {
         let fitting = |catalogue: Catalogue| {
-            let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
-            mapping.currency().and_then(|_| mapping.lines()).map(|_| catalogue)
+            let mapping = Mapping {
+                order,
+                catalogue: &catalogue,
+                options: self.options,
+                shop: &self.shop,
+            };
+            mapping
+                .currency()
+                .and_then(|_| mapping.lines())
+                .map(|_| catalogue)
         };
         if let Ok(catalogue) = fitting(catalogue::fetch(&self.fetcher(), order).await?) {
             return Ok(catalogue);
@@ -300,7 +405,13 @@ impl Session<'_> {
     }
 
     fn fetcher(&self) -> Fetcher<'_> {
-        Fetcher { rest: &self.rest, options: self.options, shop: &self.shop, cache: self.cache, now: self.now }
+        Fetcher {
+            rest: &self.rest,
+            options: self.options,
+            shop: &self.shop,
+            cache: self.cache,
+            now: self.now,
+        }
     }
 }
 
@@ -325,7 +436,10 @@ fn gone() -> Failure {
 }
 
 fn cancelled(sale: &Json) -> Failure {
-    Failure::Conflict(format!("the sale {} was cancelled in the ERP", sale::name(sale).unwrap_or_default()))
+    Failure::Conflict(format!(
+        "the sale {} was cancelled in the ERP",
+        sale::name(sale).unwrap_or_default()
+    ))
 }
 
 #[async_trait]
@@ -352,11 +466,18 @@ impl Gateway for Tryton {
 
     async fn choices(&self) -> Result<Vec<String>, Failure> {
         let session = self.session(None).await?;
-        Ok(tax::choices(&session.fetcher().taxes().await?, &self.options.sales.taxes))
+        Ok(tax::choices(
+            &session.fetcher().taxes().await?,
+            &self.options.sales.taxes,
+        ))
     }
 
     async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
-        self.session(None).await?.fetcher().candidates(source, search).await
+        self.session(None)
+            .await?
+            .fetcher()
+            .candidates(source, search)
+            .await
     }
 
     async fn link(&self, reference: &str) -> Result<Option<Url>, Failure> {
@@ -368,7 +489,9 @@ impl Gateway for Tryton {
         let session = self.session(Some(delivery.now)).await?;
         match delivery.message_type {
             MessageType::OrderCreated | MessageType::OrderReplaced => {
-                session.find_order(&delivery.reference, &delivery.order()?).await
+                session
+                    .find_order(&delivery.reference, &delivery.order()?)
+                    .await
             }
             MessageType::PaymentReceived => session.find_payment(delivery).await,
             MessageType::RefundCreated => session.find_refund(delivery).await,
@@ -377,7 +500,10 @@ impl Gateway for Tryton {
             | MessageType::RefundWithdrawn
             | MessageType::OrderSettled => Ok(None),
             MessageType::OrderCancelled => {
-                let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
+                let sale = session
+                    .find(&delivery.reference)
+                    .await?
+                    .filter(|sale| state(sale) == "cancelled");
                 Ok(sale.map(|_| Receipt::CANCELLED_BEFORE))
             }
         }
@@ -386,7 +512,10 @@ impl Gateway for Tryton {
     async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         // Before the payment, so that finding the payment proves both.
         if delivery.message_type == MessageType::PaymentReceived && delivery.content.releases_hold {
-            self.session(Some(delivery.now)).await?.release_hold(delivery).await?;
+            self.session(Some(delivery.now))
+                .await?
+                .release_hold(delivery)
+                .await?;
         }
         if delivery.message_type == MessageType::PaymentReceived
             && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
@@ -395,17 +524,21 @@ impl Gateway for Tryton {
         }
         let session = self.session(Some(delivery.now)).await?;
         let result = match delivery.message_type {
-            MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
+            MessageType::OrderCreated | MessageType::OrderReplaced => {
+                session.create(delivery).await
+            }
             MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
             MessageType::PaymentReceived => session.pay(delivery).await,
             MessageType::RefundCreated => session.refund(delivery).await,
             MessageType::OrderReopened => session.reopen(delivery).await,
-            other @ (MessageType::OrderAmended | MessageType::RefundWithdrawn | MessageType::OrderSettled) => {
-                Err(unsupported(other))
-            }
+            other @ (MessageType::OrderAmended
+            | MessageType::RefundWithdrawn
+            | MessageType::OrderSettled) => Err(unsupported(other)),
         };
         match result {
-            Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(receipt)),
+            Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => {
+                self.session(None).await.and(Ok(receipt))
+            }
             Ok(receipt) => Ok(receipt),
             Err(failure) => Err(self.verify_rejection(failure).await),
         }

@@ -13,18 +13,34 @@ const PAGE: usize = 50;
 impl Session<'_> {
     /// The sales created from `since` on by Tryton's clock, ordered by id. `after` is the last id
     /// of the previous page.
-    pub(super) async fn list(&self, since: Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
+    pub(super) async fn list(
+        &self,
+        since: Timestamp,
+        after: Option<&str>,
+    ) -> Result<Listing, Failure> {
         let after = after.map_or(Ok(0), str::parse::<i64>);
-        let after =
-            after.map_err(|_| Failure::Misconfigured("invalid cursor for the ERP's list of sales".to_owned()))?;
+        let after = after.map_err(|_| {
+            Failure::Misconfigured("invalid cursor for the ERP's list of sales".to_owned())
+        })?;
         let domain = value::list([
-            value::condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
+            value::condition(
+                "web_shop",
+                "=",
+                value::integer(i64::from(self.options.web_shop)),
+            ),
             value::condition("create_date", ">=", value::instant(since)),
             value::condition("id", ">", value::integer(after)),
             // Refunds are sales too.
-            value::condition("web_id", "not like", Json::from(format!("{}%", refund::reference("")))),
+            value::condition(
+                "web_id",
+                "not like",
+                Json::from(format!("{}%", refund::reference(""))),
+            ),
         ]);
-        let (rows, _) = self.rest.page(SALE, domain, super::FIELDS, Some(PAGE)).await?;
+        let (rows, _) = self
+            .rest
+            .page(SALE, domain, super::FIELDS, Some(PAGE))
+            .await?;
         let last = rows.last().and_then(|row| value::id(row, &["id"]));
         let next = last.filter(|_| rows.len() == PAGE).map(|id| id.to_string());
         let mut orders = Vec::new();
@@ -39,9 +55,13 @@ fn listed(sale: &Json, cancelled: bool) -> Option<Listed> {
     Some(Listed {
         reference: sale.text("web_id")?.to_owned(),
         erp_reference: super::sale::name(sale),
-        currency: value::at(sale, &["currency", "code"]).and_then(Json::as_text).map(str::to_owned),
+        currency: value::at(sale, &["currency", "code"])
+            .and_then(Json::as_text)
+            .map(str::to_owned),
         total: value::decimal(sale, &["total_amount"]),
-        lines: value::at(sale, &["lines"]).and_then(Json::as_array).map(<[Json]>::len),
+        lines: value::at(sale, &["lines"])
+            .and_then(Json::as_array)
+            .map(<[Json]>::len),
         cancelled,
     })
 }

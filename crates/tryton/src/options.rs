@@ -25,7 +25,9 @@ pub(super) struct Options {
 
 impl GatewayOptions for Options {
     fn check(&self) -> Result<(), String> {
-        let ids = [("webShop", self.web_shop)].into_iter().chain(self.company.map(|id| ("company", id)));
+        let ids = [("webShop", self.web_shop)]
+            .into_iter()
+            .chain(self.company.map(|id| ("company", id)));
         if let Some((name, _)) = ids.into_iter().find(|(_, id)| *id == 0) {
             return Err(format!("'{name}' must be an ERP id of at least 1"));
         }

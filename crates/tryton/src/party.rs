@@ -19,7 +19,14 @@ use super::value;
 const MODEL: &str = "party.party";
 
 /// The fields by which addresses are compared.
-const ADDRESS: [&str; 6] = ["party_name", "attn", "street_unstructured", "postal_code", "city", "country"];
+const ADDRESS: [&str; 6] = [
+    "party_name",
+    "attn",
+    "street_unstructured",
+    "postal_code",
+    "city",
+    "country",
+];
 
 /// The fields to fetch of a party.
 const FIELDS: &[&str] = &[
@@ -39,24 +46,40 @@ pub(super) async fn buyer(
     code: &str,
     countries: &HashMap<String, i64>,
 ) -> Result<Buyer, Failure> {
-    let address = |address: &Option<Address>| address.as_ref().map(|address| wanted(address, countries)).transpose();
+    let address = |address: &Option<Address>| {
+        address
+            .as_ref()
+            .map(|address| wanted(address, countries))
+            .transpose()
+    };
     let billing = address(&order.billing_address)?;
     let shipping = address(&order.shipping_address)?;
     let invoice = billing.clone().or_else(|| shipping.clone());
     let shipment = shipping.or(billing);
-    let addresses: Vec<Json> = [invoice.clone(), shipment.clone()].into_iter().flatten().collect();
+    let addresses: Vec<Json> = [invoice.clone(), shipment.clone()]
+        .into_iter()
+        .flatten()
+        .collect();
     let party = match find(rest, code).await? {
         Some(party) => with_addresses(rest, party, &addresses).await?,
         None => create(rest, order, code, &addresses).await?,
     };
     // If Tryton normalised the address so that it no longer matches, it is the newest one.
-    let newest = || all(&party).iter().filter_map(|address| value::id(address, &["id"])).max();
+    let newest = || {
+        all(&party)
+            .iter()
+            .filter_map(|address| value::id(address, &["id"]))
+            .max()
+    };
     let place = |address: &Option<Json>| match address {
         Some(address) => has(&party, address).or_else(newest),
         // An order without an address uses the party's first.
-        None => all(&party).first().and_then(|address| value::id(address, &["id"])),
+        None => all(&party)
+            .first()
+            .and_then(|address| value::id(address, &["id"])),
     };
-    let no_address = || Failure::Misconfigured("the API user may not read addresses of parties".to_owned());
+    let no_address =
+        || Failure::Misconfigured("the API user may not read addresses of parties".to_owned());
     Ok(Buyer {
         party: value::id(&party, &["id"]).ok_or_else(no_address)?,
         invoice_address: place(&invoice).ok_or_else(no_address)?,
@@ -87,13 +110,23 @@ async fn find(rest: &Rest, code: &str) -> Result<Option<Json>, Failure> {
     Ok(rest.search(MODEL, domain, FIELDS).await?.into_iter().next())
 }
 
-async fn create(rest: &Rest, order: &Order, code: &str, addresses: &[Json]) -> Result<Json, Failure> {
+async fn create(
+    rest: &Rest,
+    order: &Order,
+    code: &str,
+    addresses: &[Json],
+) -> Result<Json, Failure> {
     let once = async |checked| {
-        rest.create(MODEL, &record(order, code, addresses, checked), FIELDS).await.map_err(nothing_changed)
+        rest.create(MODEL, &record(order, code, addresses, checked), FIELDS)
+            .await
+            .map_err(nothing_changed)
     };
     let mut reply = once(true).await?;
     // An invalid VAT number must not fail the order, so retry with an untyped identifier.
-    if matches!(reply, Reply::Rejected(_)) && vat_number(order).is_some() && find(rest, code).await?.is_none() {
+    if matches!(reply, Reply::Rejected(_))
+        && vat_number(order).is_some()
+        && find(rest, code).await?.is_none()
+    {
         reply = once(false).await?;
     }
     match reply {
@@ -101,23 +134,44 @@ async fn create(rest: &Rest, order: &Order, code: &str, addresses: &[Json]) -> R
         // A concurrent order of this customer may have created the party.
         Reply::Rejected(text) => match find(rest, code).await? {
             Some(party) => with_addresses(rest, party, addresses).await,
-            None => Err(Failure::Rejected(format!("the ERP rejected the customer: {text}"))),
+            None => Err(Failure::Rejected(format!(
+                "the ERP rejected the customer: {text}"
+            ))),
         },
-        Reply::Missing => Err(Failure::Unreachable("the ERP has no parties endpoint at this URL".to_owned())),
+        Reply::Missing => Err(Failure::Unreachable(
+            "the ERP has no parties endpoint at this URL".to_owned(),
+        )),
     }
 }
 
 /// Adds the addresses that the party lacks.
 async fn with_addresses(rest: &Rest, party: Json, addresses: &[Json]) -> Result<Json, Failure> {
-    let lacking: Vec<Json> = addresses.iter().filter(|address| has(&party, address).is_none()).cloned().collect();
-    let lacking =
-        if addresses.is_empty() && all(&party).is_empty() { vec![Json::Object(Vec::new())] } else { distinct(lacking) };
-    let Some(id) = value::id(&party, &["id"]).filter(|_| !lacking.is_empty()) else { return Ok(party) };
+    let lacking: Vec<Json> = addresses
+        .iter()
+        .filter(|address| has(&party, address).is_none())
+        .cloned()
+        .collect();
+    let lacking = if addresses.is_empty() && all(&party).is_empty() {
+        vec![Json::Object(Vec::new())]
+    } else {
+        distinct(lacking)
+    };
+    let Some(id) = value::id(&party, &["id"]).filter(|_| !lacking.is_empty()) else {
+        return Ok(party);
+    };
     let change = Json::object([("addresses", value::create(lacking))]);
-    match rest.update(MODEL, id, &change, FIELDS).await.map_err(nothing_changed)? {
+    match rest
+        .update(MODEL, id, &change, FIELDS)
+        .await
+        .map_err(nothing_changed)?
+    {
         Reply::Done(party) => Ok(party),
-        Reply::Rejected(text) => Err(Failure::Rejected(format!("the ERP rejected the address: {text}"))),
-        Reply::Missing => Err(Failure::NotDelivered("the ERP's party has just been deleted".to_owned())),
+        Reply::Rejected(text) => Err(Failure::Rejected(format!(
+            "the ERP rejected the address: {text}"
+        ))),
+        Reply::Missing => Err(Failure::NotDelivered(
+            "the ERP's party has just been deleted".to_owned(),
+        )),
     }
 }
 
@@ -126,29 +180,68 @@ async fn with_addresses(rest: &Rest, party: Json, addresses: &[Json]) -> Result<
 fn record(order: &Order, code: &str, addresses: &[Json], checked: bool) -> Json {
     let (email, phone, business) = match &order.customer {
         // Names are mapped by `text::customer_name`. `guest` and `locale` are not sent.
-        Some(Customer { guest: _, name: _, first_name: _, last_name: _, locale: _, email, phone, business }) => {
-            (email.as_deref().and_then(non_blank), phone.as_deref().and_then(non_blank), business.as_ref())
-        }
+        Some(Customer {
+            guest: _,
+            name: _,
+            first_name: _,
+            last_name: _,
+            locale: _,
+            email,
+            phone,
+            business,
+        }) => (
+            email.as_deref().and_then(non_blank),
+            phone.as_deref().and_then(non_blank),
+            business.as_ref(),
+        ),
         None => (None, None, None),
     };
-    let email = email.map(|email| contact(if is_plain_email(email) { "email" } else { "other" }, email));
+    let email = email.map(|email| {
+        contact(
+            if is_plain_email(email) {
+                "email"
+            } else {
+                "other"
+            },
+            email,
+        )
+    });
     // Tryton may validate the type "phone", and an order must not fail for that.
     let phone = phone.map(|phone| contact("other", phone));
     let numbers = business.into_iter().flat_map(|firm| {
-        let Business { name: _, registration_number, tax_number, vat_number } = firm;
+        let Business {
+            name: _,
+            registration_number,
+            tax_number,
+            vat_number,
+        } = firm;
         // Untyped identifiers are not validated, and the API promises no checksum.
-        [(vat_number, checked.then_some("eu_vat")), (tax_number, None), (registration_number, None)]
+        [
+            (vat_number, checked.then_some("eu_vat")),
+            (tax_number, None),
+            (registration_number, None),
+        ]
     });
     let numbers = numbers.filter_map(|(number, kind)| {
         let number = non_blank(number.as_deref()?)?;
-        Some(Json::object([("type", value::optional(kind)), ("code", Json::from(number))]))
+        Some(Json::object([
+            ("type", value::optional(kind)),
+            ("code", Json::from(number)),
+        ]))
     });
-    let addresses = if addresses.is_empty() { vec![Json::Object(Vec::new())] } else { distinct(addresses.to_vec()) };
+    let addresses = if addresses.is_empty() {
+        vec![Json::Object(Vec::new())]
+    } else {
+        distinct(addresses.to_vec())
+    };
     Json::object([
         ("name", Json::from(customer_name(order))),
         ("code", Json::from(code)),
         ("addresses", value::create(addresses)),
-        ("contact_mechanisms", value::create(email.into_iter().chain(phone))),
+        (
+            "contact_mechanisms",
+            value::create(email.into_iter().chain(phone)),
+        ),
         ("identifiers", value::create(numbers)),
     ])
 }
@@ -174,10 +267,13 @@ fn is_plain_email(text: &str) -> bool {
         !part.starts_with('.')
             && !part.ends_with('.')
             && !part.contains("..")
-            && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_+".contains(&byte))
+            && part
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b".-_+".contains(&byte))
     };
-    text.split_once('@')
-        .is_some_and(|(local, host)| !local.is_empty() && host.contains('.') && plain(local) && plain(host))
+    text.split_once('@').is_some_and(|(local, host)| {
+        !local.is_empty() && host.contains('.') && plain(local) && plain(host)
+    })
 }
 
 /// An address as Tryton stores it, trimmed. The region becomes a street line, because Tryton
@@ -200,31 +296,55 @@ fn wanted(address: &Address, countries: &HashMap<String, i64>) -> Result<Json, F
         Some(company) => (Some(company.to_owned()), person),
         None => (person, None),
     };
-    let lines = lines.iter().chain(region).filter_map(|line| non_blank(line)).collect::<Vec<_>>();
+    let lines = lines
+        .iter()
+        .chain(region)
+        .filter_map(|line| non_blank(line))
+        .collect::<Vec<_>>();
     let street = (!lines.is_empty()).then(|| lines.join("\n"));
     let country = match country.as_deref() {
         None => Json::Null,
         Some(code) => value::integer(*countries.get(code).ok_or_else(|| {
-            Failure::Rejected(format!("the ERP does not know the country {code}; import its countries"))
+            Failure::Rejected(format!(
+                "the ERP does not know the country {code}; import its countries"
+            ))
         })?),
     };
     Ok(Json::object([
         ("party_name", value::optional(party_name.as_deref())),
         ("attn", value::optional(attention.as_deref())),
         ("street_unstructured", value::optional(street.as_deref())),
-        ("postal_code", value::optional(postal_code.as_deref().and_then(non_blank))),
+        (
+            "postal_code",
+            value::optional(postal_code.as_deref().and_then(non_blank)),
+        ),
         ("city", value::optional(city.as_deref().and_then(non_blank))),
         ("country", country),
     ]))
 }
 
 fn all(party: &Json) -> &[Json] {
-    party.get("addresses").and_then(Json::as_array).unwrap_or_default()
+    party
+        .get("addresses")
+        .and_then(Json::as_array)
+        .unwrap_or_default()
 }
 
 /// The id of the party's address that equals `address`.
 fn has(party: &Json, address: &Json) -> Option<i64> {
-    let blank = |value: Option<&Json>| value.cloned().filter(|value| value.as_text() != Some("")).unwrap_or(Json::Null);
-    let same = |theirs: &&Json| ADDRESS.iter().all(|field| blank(theirs.get(field)) == blank(address.get(field)));
-    all(party).iter().find(same).and_then(|found| value::id(found, &["id"]))
+    let blank = |value: Option<&Json>| {
+        value
+            .cloned()
+            .filter(|value| value.as_text() != Some(""))
+            .unwrap_or(Json::Null)
+    };
+    let same = |theirs: &&Json| {
+        ADDRESS
+            .iter()
+            .all(|field| blank(theirs.get(field)) == blank(address.get(field)))
+    };
+    all(party)
+        .iter()
+        .find(same)
+        .and_then(|found| value::id(found, &["id"]))
 }

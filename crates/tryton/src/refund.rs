@@ -17,7 +17,10 @@ use super::{SALE, Session, no_id, value};
 
 impl Session<'_> {
     /// Looks up the refund's sale. It counts as delivered once it has reached the target state.
-    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+    pub(super) async fn find_refund(
+        &self,
+        delivery: &Outgoing,
+    ) -> Result<Option<Receipt>, Failure> {
         if refund::only_repays(delivery) {
             return Ok(None);
         }
@@ -37,19 +40,34 @@ impl Session<'_> {
         let order = negative(&credit);
         let before = self.find(&reference).await?.is_some();
         if !before {
-            self.create_refund_sale(delivery, &reference, &order).await?;
+            self.create_refund_sale(delivery, &reference, &order)
+                .await?;
         }
         let name = self.advance(&reference, &order, delivery.number).await?;
-        Ok(if before { Receipt::already_there(name) } else { Receipt::created(name) })
+        Ok(if before {
+            Receipt::already_there(name)
+        } else {
+            Receipt::created(name)
+        })
     }
 
-    async fn create_refund_sale(&self, delivery: &Outgoing, reference: &str, order: &Order) -> Result<(), Failure> {
+    async fn create_refund_sale(
+        &self,
+        delivery: &Outgoing,
+        reference: &str,
+        order: &Order,
+    ) -> Result<(), Failure> {
         let gone = || Failure::Rejected("the order's sale no longer exists in the ERP".to_owned());
         let origin = self.find(&delivery.reference).await?.ok_or_else(gone)?;
         let origin = value::id(&origin, &["id"]).ok_or_else(no_id)?;
         let fields = ["party", "invoice_address", "shipment_address"];
-        let sold = self.rest.record(SALE, origin, &fields).await?.ok_or_else(super::not_visible)?;
-        let linked = |field| value::id(&sold, &[field]).or_else(|| value::id(&sold, &[field, "id"]));
+        let sold = self
+            .rest
+            .record(SALE, origin, &fields)
+            .await?
+            .ok_or_else(super::not_visible)?;
+        let linked =
+            |field| value::id(&sold, &[field]).or_else(|| value::id(&sold, &[field, "id"]));
         let [party, invoice_address, shipment_address] = fields.map(linked);
         let buyer = Buyer {
             party: party.ok_or_else(no_id)?,
@@ -57,7 +75,12 @@ impl Session<'_> {
             shipment_address: shipment_address.or(invoice_address).ok_or_else(no_id)?,
         };
         let catalogue = self.catalogue_for(order).await?;
-        let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
+        let mapping = Mapping {
+            order,
+            catalogue: &catalogue,
+            options: self.options,
+            shop: &self.shop,
+        };
         let mut sale = mapping.sale(reference, delivery.content.occurred_at, &buyer)?;
         if let Json::Object(fields) = &mut sale {
             fields.push(("origin".into(), Json::from(format!("{SALE},{origin}"))));
@@ -69,7 +92,9 @@ impl Session<'_> {
                 Some(_) => Ok(()),
                 None => Err(Failure::Rejected(text)),
             },
-            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales endpoint at this URL".to_owned())),
+            Reply::Missing => Err(Failure::Unreachable(
+                "the ERP has no sales endpoint at this URL".to_owned(),
+            )),
         }
     }
 }
@@ -77,7 +102,11 @@ impl Session<'_> {
 /// The refund as a sale: negative amounts, and no products, which would be returned to stock.
 fn negative(credit: &CreditNote) -> Order {
     let returns_goods = |line: &OrderLine| {
-        credit.refund.items.iter().any(|item| Some(&item.line_id) == line.line_id.as_ref() && !item.qty.is_zero())
+        credit
+            .refund
+            .items
+            .iter()
+            .any(|item| Some(&item.line_id) == line.line_id.as_ref() && !item.qty.is_zero())
     };
     // Without a product a line has no unit, so the quantity moves into its text.
     let line = |line: &OrderLine| {
@@ -99,7 +128,12 @@ fn negative(credit: &CreditNote) -> Order {
     };
     Order {
         items: credit.order.items.iter().map(line).collect(),
-        totals: Some(Totals { gross: Some(-credit.refund.amount), net: None, tax: None, rounding: None }),
+        totals: Some(Totals {
+            gross: Some(-credit.refund.amount),
+            net: None,
+            tax: None,
+            rounding: None,
+        }),
         ..credit.order.clone()
     }
 }

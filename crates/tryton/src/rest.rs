@@ -46,16 +46,31 @@ pub(super) type Fields<'a> = &'a [&'a str];
 
 impl Rest {
     /// `url` is `https://HOST/DATABASE`.
-    pub(super) fn new(client: &Client, url: Url, key_name: &str, key: &str) -> Result<Rest, Failure> {
-        let database = url.path_segments().map_or(0, |segments| segments.filter(|segment| !segment.is_empty()).count());
+    pub(super) fn new(
+        client: &Client,
+        url: Url,
+        key_name: &str,
+        key: &str,
+    ) -> Result<Rest, Failure> {
+        let database = url.path_segments().map_or(0, |segments| {
+            segments.filter(|segment| !segment.is_empty()).count()
+        });
         if database == 0 {
             return Err(Failure::Misconfigured(
-                "the URL must end with the name of Tryton's database: https://HOST/DATABASE".to_owned(),
+                "the URL must end with the name of Tryton's database: https://HOST/DATABASE"
+                    .to_owned(),
             ));
         }
         let key = bearer_key(key_name, key, "Tryton")?;
         let key_name = key_name.to_owned();
-        Ok(Rest { client: client.clone(), base: url, key, key_name, context: Vec::new(), now: None })
+        Ok(Rest {
+            client: client.clone(),
+            base: url,
+            key,
+            key_name,
+            context: Vec::new(),
+            now: None,
+        })
     }
 
     /// A copy with one more context entry, such as the company.
@@ -67,7 +82,10 @@ impl Rest {
 
     /// A copy for the attempt at `now`.
     pub(super) fn at(&self, now: Timestamp) -> Rest {
-        Rest { now: Some(now), ..self.clone() }
+        Rest {
+            now: Some(now),
+            ..self.clone()
+        }
     }
 
     /// The page of a record in Tryton's web client, which names the database in the fragment.
@@ -80,7 +98,12 @@ impl Rest {
     }
 
     /// The records that match a domain.
-    pub(super) async fn search(&self, model: &str, domain: Json, fields: Fields<'_>) -> Result<Vec<Json>, Failure> {
+    pub(super) async fn search(
+        &self,
+        model: &str,
+        domain: Json,
+        fields: Fields<'_>,
+    ) -> Result<Vec<Json>, Failure> {
         Ok(self.page(model, domain, fields, None).await?.0)
     }
 
@@ -96,38 +119,63 @@ impl Rest {
         url.query_pairs_mut().append_pair("d", &encoded(&domain));
         if let Some(limit) = limit {
             let by_id = value::list([value::list([Json::from("id"), Json::from("ASC")])]);
-            url.query_pairs_mut().append_pair("s", &limit.to_string()).append_pair("o", &encoded(&by_id));
+            url.query_pairs_mut()
+                .append_pair("s", &limit.to_string())
+                .append_pair("o", &encoded(&by_id));
         }
         let (reply, date) = self.get(Request::new("GET", url)).await?;
         match reply {
-            Reply::Done(Json::Array(records)) if limit.is_none_or(|limit| records.len() <= limit) => {
+            Reply::Done(Json::Array(records))
+                if limit.is_none_or(|limit| records.len() <= limit) =>
+            {
                 Ok((records, date))
             }
-            Reply::Done(_) => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),
-            Reply::Rejected(text) => {
-                Err(Failure::Misconfigured(format!("could not read {model} from the ERP: {text}")))
-            }
+            Reply::Done(_) => Err(Failure::NotDelivered(format!(
+                "the ERP's response is not a list of {model}"
+            ))),
+            Reply::Rejected(text) => Err(Failure::Misconfigured(format!(
+                "could not read {model} from the ERP: {text}"
+            ))),
             Reply::Missing => Err(Failure::Unreachable(
-                "the ERP does not know this URL; check the name of the database in the URL".to_owned(),
+                "the ERP does not know this URL; check the name of the database in the URL"
+                    .to_owned(),
             )),
         }
     }
 
     /// Reads a record. `None` if it does not exist or is not visible.
-    pub(super) async fn record(&self, model: &str, id: i64, fields: Fields<'_>) -> Result<Option<Json>, Failure> {
-        let (reply, _) = self.get(Request::new("GET", self.url(&[model, &id.to_string()], fields)?)).await?;
+    pub(super) async fn record(
+        &self,
+        model: &str,
+        id: i64,
+        fields: Fields<'_>,
+    ) -> Result<Option<Json>, Failure> {
+        let (reply, _) = self
+            .get(Request::new(
+                "GET",
+                self.url(&[model, &id.to_string()], fields)?,
+            ))
+            .await?;
         match as_record(reply).map_err(nothing_changed)? {
             Reply::Done(record) => Ok(Some(record)),
-            Reply::Rejected(text) => {
-                Err(Failure::Misconfigured(format!("could not read {model} from the ERP: {text}")))
-            }
+            Reply::Rejected(text) => Err(Failure::Misconfigured(format!(
+                "could not read {model} from the ERP: {text}"
+            ))),
             Reply::Missing => Ok(None),
         }
     }
 
     /// Creates a record in one transaction. Fails with [`Failure::Unknown`] if it may have.
-    pub(super) async fn create(&self, model: &str, values: &Json, fields: Fields<'_>) -> Result<Reply, Failure> {
-        as_record(self.send(Request::new("POST", self.url(&[model], fields)?), values).await?)
+    pub(super) async fn create(
+        &self,
+        model: &str,
+        values: &Json,
+        fields: Fields<'_>,
+    ) -> Result<Reply, Failure> {
+        as_record(
+            self.send(Request::new("POST", self.url(&[model], fields)?), values)
+                .await?,
+        )
     }
 
     /// Updates a record, with the same failures as [`Rest::create`].
@@ -138,17 +186,37 @@ impl Rest {
         values: &Json,
         fields: Fields<'_>,
     ) -> Result<Reply, Failure> {
-        as_record(self.send(Request::new("PUT", self.url(&[model, &id.to_string()], fields)?), values).await?)
+        as_record(
+            self.send(
+                Request::new("PUT", self.url(&[model, &id.to_string()], fields)?),
+                values,
+            )
+            .await?,
+        )
     }
 
     /// Presses a record's button, with the same failures as [`Rest::create`].
-    pub(super) async fn press(&self, model: &str, id: i64, button: &str, fields: Fields<'_>) -> Result<Reply, Failure> {
+    pub(super) async fn press(
+        &self,
+        model: &str,
+        id: i64,
+        button: &str,
+        fields: Fields<'_>,
+    ) -> Result<Reply, Failure> {
         let url = self.url(&[model, &id.to_string(), button], fields)?;
-        as_record(self.send(Request::new("POST", url), &Json::Object(Vec::new())).await?)
+        as_record(
+            self.send(Request::new("POST", url), &Json::Object(Vec::new()))
+                .await?,
+        )
     }
 
     /// Calls a read-only class method.
-    pub(super) async fn call(&self, model: &str, query: &str, arguments: &Json) -> Result<Reply, Failure> {
+    pub(super) async fn call(
+        &self,
+        model: &str,
+        query: &str,
+        arguments: &Json,
+    ) -> Result<Reply, Failure> {
         let request = Request::new("POST", self.url(&[model, query], &[])?);
         self.send(request, arguments).await.map_err(nothing_changed)
     }
@@ -158,22 +226,36 @@ impl Rest {
         let query = Json::object([("fields_names", value::list([Json::from(field)]))]);
         match self.call(model, "fields_get", &query).await? {
             Reply::Done(fields) => Ok(fields.get(field).is_some()),
-            _ => Err(Failure::Unreachable(format!("could not read the fields of {model} from the ERP"))),
+            _ => Err(Failure::Unreachable(format!(
+                "could not read the fields of {model} from the ERP"
+            ))),
         }
     }
 
     async fn get(&self, request: Request) -> Result<(Reply, Option<Timestamp>), Failure> {
-        let response =
-            self.client.send(self.signed(request).max_response(MAX_RESPONSE)).await.map_err(nothing_changed)?;
+        let response = self
+            .client
+            .send(self.signed(request).max_response(MAX_RESPONSE))
+            .await
+            .map_err(nothing_changed)?;
         match response.status {
             // A read has no effect, so the outcome is known.
-            503 => Err(Failure::Unavailable { detail: status_of(&response), retry_after: self.retry_after(&response) }),
-            _ => Ok((self.classify(&response).map_err(nothing_changed)?, response.date())),
+            503 => Err(Failure::Unavailable {
+                detail: status_of(&response),
+                retry_after: self.retry_after(&response),
+            }),
+            _ => Ok((
+                self.classify(&response).map_err(nothing_changed)?,
+                response.date(),
+            )),
         }
     }
 
     async fn send(&self, request: Request, values: &Json) -> Result<Reply, Failure> {
-        let request = self.signed(request).header("content-type", "application/json").body(values.to_string());
+        let request = self
+            .signed(request)
+            .header("content-type", "application/json")
+            .body(values.to_string());
         let response = self.client.send(request.max_response(MAX_RESPONSE)).await?;
         self.classify(&response)
     }
@@ -182,15 +264,23 @@ impl Rest {
         request
             .header("authorization", format!("Bearer {}", self.key))
             .header("accept", "application/json")
-            .header("x-tryton-context", encoded(&Json::Object(self.context.clone())))
+            .header(
+                "x-tryton-context",
+                encoded(&Json::Object(self.context.clone())),
+            )
     }
 
     fn url(&self, path: &[&str], fields: Fields<'_>) -> Result<Url, Failure> {
         let mut url = self.base.clone();
         let no_path = |()| Failure::Misconfigured("the connection's URL has no path".to_owned());
-        url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(["rest", "model"]).extend(path);
+        url.path_segments_mut()
+            .map_err(no_path)?
+            .pop_if_empty()
+            .extend(["rest", "model"])
+            .extend(path);
         if !fields.is_empty() {
-            url.query_pairs_mut().extend_pairs(fields.iter().map(|field| ("f", field)));
+            url.query_pairs_mut()
+                .extend_pairs(fields.iter().map(|field| ("f", field)));
         }
         Ok(url)
     }
@@ -200,10 +290,16 @@ impl Rest {
     fn classify(&self, response: &Response) -> Result<Reply, Failure> {
         let reply = json::parse_response(&response.body).ok();
         // A proxy's errors have a `message` too. Tryton's `JSONBadRequest` has two more fields.
-        let is_trytons = |reply: &&Json| reply.get("status").is_some() && reply.get("description").is_some();
-        let message = reply.as_ref().filter(is_trytons).and_then(|reply| reply.text("message"));
+        let is_trytons =
+            |reply: &&Json| reply.get("status").is_some() && reply.get("description").is_some();
+        let message = reply
+            .as_ref()
+            .filter(is_trytons)
+            .and_then(|reply| reply.text("message"));
         match response.status {
-            200 => reply.map(Reply::Done).ok_or_else(|| Failure::Unknown("the ERP's response is not JSON".to_owned())),
+            200 => reply
+                .map(Reply::Done)
+                .ok_or_else(|| Failure::Unknown("the ERP's response is not JSON".to_owned())),
             204 => Ok(Reply::Done(Json::Null)),
             404 => Ok(Reply::Missing),
             401 => Err(Failure::Unauthorized(format!(
@@ -214,12 +310,14 @@ impl Rest {
                 "the ERP returned 403: the API user lacks a permission in the ERP".to_owned(),
             )),
             300..=399 | 405 => Err(Failure::Unreachable(status_of(response))),
-            407 | 408 | 421 | 425 | 429 => {
-                Err(Failure::Unavailable { detail: status_of(response), retry_after: self.retry_after(response) })
-            }
+            407 | 408 | 421 | 425 | 429 => Err(Failure::Unavailable {
+                detail: status_of(response),
+                retry_after: self.retry_after(response),
+            }),
             // This may come from a proxy whose limit can be raised.
             413 => Err(Failure::Unavailable {
-                detail: "the request is too large for the ERP or for a proxy in front of it".to_owned(),
+                detail: "the request is too large for the ERP or for a proxy in front of it"
+                    .to_owned(),
                 retry_after: None,
             }),
             400..=499 => match message {
@@ -238,9 +336,9 @@ impl Rest {
 /// Every Tryton record has an id. A 200 or 204 without one came from a proxy.
 fn as_record(reply: Reply) -> Result<Reply, Failure> {
     match &reply {
-        Reply::Done(record) if value::id(record, &["id"]).is_none() => {
-            Err(Failure::Unknown("the ERP's response is not a record".to_owned()))
-        }
+        Reply::Done(record) if value::id(record, &["id"]).is_none() => Err(Failure::Unknown(
+            "the ERP's response is not a record".to_owned(),
+        )),
         _ => Ok(reply),
     }
 }

@@ -19,8 +19,16 @@ use super::options::Options;
 use super::{Shop, value};
 
 /// The fields to fetch of a sale.
-pub(super) const FIELDS: &[&str] =
-    &["web_id", "number", "state", "shipment_state", "currency.code", "untaxed_amount", "total_amount", "lines"];
+pub(super) const FIELDS: &[&str] = &[
+    "web_id",
+    "number",
+    "state",
+    "shipment_state",
+    "currency.code",
+    "untaxed_amount",
+    "total_amount",
+    "lines",
+];
 
 /// The ids of an order's party and addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +51,12 @@ impl Mapping<'_> {
     /// The record of the sale. `placed` is the fallback for an order without `placedAt`.
     ///
     /// The order is destructured exhaustively, so that a new field forces a decision here.
-    pub(super) fn sale(&self, reference: &str, placed: Option<Timestamp>, buyer: &Buyer) -> Result<Json, Failure> {
+    pub(super) fn sale(
+        &self,
+        reference: &str,
+        placed: Option<Timestamp>,
+        buyer: &Buyer,
+    ) -> Result<Json, Failure> {
         let Order {
             external_order_id,
             external_order_number,
@@ -67,9 +80,13 @@ impl Mapping<'_> {
             extensions: _,
         } = self.order;
         let currency = self.currency()?;
-        let seen = external_order_number.as_deref().or(external_order_id.as_deref());
+        let seen = external_order_number
+            .as_deref()
+            .or(external_order_id.as_deref());
         let lines = self.lines()?;
-        let day = placed_at.or(placed).map(|moment| self.options.sales.day(moment));
+        let day = placed_at
+            .or(placed)
+            .map(|moment| self.options.sales.day(moment));
         Ok(Json::object([
             ("company", value::integer(self.shop.company)),
             ("party", value::integer(buyer.party)),
@@ -87,7 +104,12 @@ impl Mapping<'_> {
 
     /// The id of the sale's currency.
     pub(super) fn currency(&self) -> Result<i64, Failure> {
-        let unknown = || Failure::Rejected(format!("the ERP does not know the currency {}", self.order.currency));
+        let unknown = || {
+            Failure::Rejected(format!(
+                "the ERP does not know the currency {}",
+                self.order.currency
+            ))
+        };
         self.catalogue.currency.ok_or_else(unknown)
     }
 
@@ -95,8 +117,18 @@ impl Mapping<'_> {
     pub(super) fn lines(&self) -> Result<Vec<Json>, Failure> {
         let includes_tax = self.order.prices_include_tax;
         let own_taxes = leaves_taxes_to_the_erp(self.order)?;
-        let taxes = &tax::TaxResolver::new(self.order, &self.catalogue.taxes, &self.options.sales.taxes);
-        each_line(self.order, |line| LineMapping { mapping: self, line, includes_tax, own_taxes, taxes }.record())
+        let taxes =
+            &tax::TaxResolver::new(self.order, &self.catalogue.taxes, &self.options.sales.taxes);
+        each_line(self.order, |line| {
+            LineMapping {
+                mapping: self,
+                line,
+                includes_tax,
+                own_taxes,
+                taxes,
+            }
+            .record()
+        })
     }
 }
 
@@ -135,19 +167,32 @@ impl LineMapping<'_, '_> {
         let product = self.product()?;
         let unit = self.unit(product)?;
         if let Some(unit) = unit.filter(|unit| qty.scale() > unit.digits) {
-            return Err(rejected(format!("{qty} has more decimals than the ERP's unit allows ({})", unit.digits)));
+            return Err(rejected(format!(
+                "{qty} has more decimals than the ERP's unit allows ({})",
+                unit.digits
+            )));
         }
         let price = self.price(product, unit)?;
         let named = name.as_deref().or(sku.as_deref()).unwrap_or(kind.as_str());
         Ok(Json::object([
-            ("product", product.map_or(Json::Null, |product| value::integer(product.id))),
+            (
+                "product",
+                product.map_or(Json::Null, |product| value::integer(product.id)),
+            ),
             // Products have their own translated name in Tryton.
             (
                 "description",
-                if product.is_some() && *kind == LineKind::Product { Json::Null } else { Json::from(named) },
+                if product.is_some() && *kind == LineKind::Product {
+                    Json::Null
+                } else {
+                    Json::from(named)
+                },
             ),
             ("quantity", value::number(qty)),
-            ("unit", unit.map_or(Json::Null, |unit| value::integer(unit.id))),
+            (
+                "unit",
+                unit.map_or(Json::Null, |unit| value::integer(unit.id)),
+            ),
             ("unit_price", value::amount(price)),
             ("taxes", value::linked(&self.taxes(product)?)),
             ("note", value::optional(attributes(self.line).as_deref())),
@@ -155,11 +200,16 @@ impl LineMapping<'_, '_> {
     }
 
     fn product(&self) -> Result<Option<&Product>, Failure> {
-        let Some(code) = self.mapping.options.sales.skus.code_to_enter(self.line)? else { return Ok(None) };
+        let Some(code) = self.mapping.options.sales.skus.code_to_enter(self.line)? else {
+            return Ok(None);
+        };
         let detail = match self.mapping.catalogue.products.get(code).map(Vec::as_slice) {
             Some([product]) => return Ok(Some(product)),
             None | Some([]) => format!("unknown SKU {code}: the ERP has no product with this code"),
-            Some(several) => format!("the ERP has {} products with the code {code}", several.len()),
+            Some(several) => format!(
+                "the ERP has {} products with the code {code}",
+                several.len()
+            ),
         };
         Err(Failure::no_product(self.line, detail))
     }
@@ -169,21 +219,31 @@ impl LineMapping<'_, '_> {
         match self.mapping.catalogue.units.get(code).map(Vec::as_slice) {
             Some([unit]) => Ok(Some(*unit)),
             None | Some([]) if counts_pieces(code) => Ok(product.map(|product| product.unit)),
-            None | Some([]) => {
-                Err(rejected(format!("the unit {code} has no unit in the ERP; choose one with --unit {code}=ID")))
-            }
-            Some(_) => Err(rejected(format!("the ERP has several units for {code}; choose one with --unit {code}=ID"))),
+            None | Some([]) => Err(rejected(format!(
+                "the unit {code} has no unit in the ERP; choose one with --unit {code}=ID"
+            ))),
+            Some(_) => Err(rejected(format!(
+                "the ERP has several units for {code}; choose one with --unit {code}=ID"
+            ))),
         }
     }
 
     fn price(&self, product: Option<&Product>, unit: Option<Unit>) -> Result<Decimal, Failure> {
         let currency = Currency::from_code(&self.mapping.order.currency);
-        let currency = currency.ok_or_else(|| rejected("its currency's minor unit is unknown".to_owned()))?;
-        let price = unit_price(self.line, self.line.qty, self.includes_tax, currency.minor_digits());
+        let currency =
+            currency.ok_or_else(|| rejected("its currency's minor unit is unknown".to_owned()))?;
+        let price = unit_price(
+            self.line,
+            self.line.qty,
+            self.includes_tax,
+            currency.minor_digits(),
+        );
         match (price.map_err(|wrong| rejected(wrong.to_string()))?, product) {
             (Some(price), _) => Ok(price),
             (None, Some(product)) => self.own_price(product, unit),
-            (None, None) => Err(rejected("it has neither a price nor a product that has one".to_owned())),
+            (None, None) => Err(rejected(
+                "it has neither a price nor a product that has one".to_owned(),
+            )),
         }
     }
 
@@ -192,27 +252,46 @@ impl LineMapping<'_, '_> {
         let ours = &self.mapping.order.currency;
         let theirs = &self.mapping.shop.currency;
         if ours != theirs {
-            return Err(rejected(format!("it has no price, and the ERP's price is in {theirs}")));
+            return Err(rejected(format!(
+                "it has no price, and the ERP's price is in {theirs}"
+            )));
         }
         if self.includes_tax {
-            return Err(rejected("it has no price, and the ERP's price is without tax".to_owned()));
+            return Err(rejected(
+                "it has no price, and the ERP's price is without tax".to_owned(),
+            ));
         }
         if unit.is_some_and(|unit| unit != product.unit) {
-            return Err(rejected("it has no price, and the ERP's price is for another unit".to_owned()));
+            return Err(rejected(
+                "it has no price, and the ERP's price is for another unit".to_owned(),
+            ));
         }
-        product.price.ok_or_else(|| rejected("it has no price, and the product has none in the ERP".to_owned()))
+        product.price.ok_or_else(|| {
+            rejected("it has no price, and the product has none in the ERP".to_owned())
+        })
     }
 
     fn taxes(&self, product: Option<&Product>) -> Result<Vec<i64>, Failure> {
         if let Some(product) = product.filter(|_| self.own_taxes) {
             // Bounds the request, since every line gets a copy.
             if product.taxes.as_ref().is_some_and(|taxes| taxes.len() > 50) {
-                return Err(rejected("its product has more than 50 taxes in the ERP".to_owned()));
+                return Err(rejected(
+                    "its product has more than 50 taxes in the ERP".to_owned(),
+                ));
             }
-            let hidden = "the API user may not read the taxes of products; add the group Account to it";
-            return product.taxes.clone().ok_or_else(|| Failure::Misconfigured(hidden.to_owned()));
+            let hidden =
+                "the API user may not read the taxes of products; add the group Account to it";
+            return product
+                .taxes
+                .clone()
+                .ok_or_else(|| Failure::Misconfigured(hidden.to_owned()));
         }
-        Ok(self.taxes.of_line(self.line)?.iter().map(|tax| tax.id).collect())
+        Ok(self
+            .taxes
+            .of_line(self.line)?
+            .iter()
+            .map(|tax| tax.id)
+            .collect())
     }
 }
 
@@ -222,7 +301,10 @@ fn rejected(text: String) -> Failure {
 
 /// The sale's number, which it gets when quoted, or else its id.
 pub(super) fn name(sale: &Json) -> Option<String> {
-    let number = sale.text("number").filter(|number| !number.is_empty()).map(str::to_owned);
+    let number = sale
+        .text("number")
+        .filter(|number| !number.is_empty())
+        .map(str::to_owned);
     number.or_else(|| value::id(sale, &["id"]).map(|id| format!("id {id}")))
 }
 
@@ -230,12 +312,18 @@ pub(super) fn name(sale: &Json) -> Option<String> {
 pub(super) fn rounding(sale: &Json, order: &Order) -> Result<Option<Decimal>, Failure> {
     let theirs = Sale {
         currency: value::at(sale, &["currency", "code"]).and_then(Json::as_text),
-        lines: value::at(sale, &["lines"]).and_then(Json::as_array).map_or(0, <[Json]>::len),
+        lines: value::at(sale, &["lines"])
+            .and_then(Json::as_array)
+            .map_or(0, <[Json]>::len),
         untaxed: value::decimal(sale, &["untaxed_amount"]),
         total: value::decimal(sale, &["total_amount"]),
         is_draft: super::state(sale) == "draft",
     };
-    let result =
-        |difference| Failure::Conflict(format!("the ERP's sale ({}) has {difference}", name(sale).unwrap_or_default()));
+    let result = |difference| {
+        Failure::Conflict(format!(
+            "the ERP's sale ({}) has {difference}",
+            name(sale).unwrap_or_default()
+        ))
+    };
     comparison::rounding(&theirs, order).map_err(result)
 }

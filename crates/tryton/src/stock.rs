@@ -28,10 +28,20 @@ impl Session<'_> {
         let warehouses = list(self.warehouses().await?.into_iter().map(integer));
         // In the order in which goods pass: what advances in between counts twice, which errs low.
         let mut claimed = HashMap::new();
-        self.add_claims(&mut claimed, LINE, "quantity", &self.lines_without_moves()).await?;
-        self.add_claims(&mut claimed, MOVE, "internal_quantity", &open_moves(&warehouses)).await?;
+        self.add_claims(&mut claimed, LINE, "quantity", &self.lines_without_moves())
+            .await?;
+        self.add_claims(
+            &mut claimed,
+            MOVE,
+            "internal_quantity",
+            &open_moves(&warehouses),
+        )
+        .await?;
 
-        let rest = self.rest.with("locations", warehouses).with("with_childs", Json::Bool(true));
+        let rest = self
+            .rest
+            .with("locations", warehouses)
+            .with("with_childs", Json::Bool(true));
         let domain = [condition("code", "!=", Json::Null)];
         let fields = ["code", "type", "consumable", "quantity"];
         let mut figures = Figures::new();
@@ -39,8 +49,14 @@ impl Session<'_> {
         while let Some(last) = after {
             let (rows, next) = page(&rest, "product.product", &domain, &fields, last).await?;
             for row in &rows {
-                let claimed = id(row, &["id"]).and_then(|id| claimed.get(&id)).copied().unwrap_or_default();
-                let (sku, figure) = row.text("code").zip(figure(row, claimed)).ok_or_else(unreadable)?;
+                let claimed = id(row, &["id"])
+                    .and_then(|id| claimed.get(&id))
+                    .copied()
+                    .unwrap_or_default();
+                let (sku, figure) = row
+                    .text("code")
+                    .zip(figure(row, claimed))
+                    .ok_or_else(unreadable)?;
                 stock::add(&mut figures, sku, figure);
             }
             progress(figures.len());
@@ -53,27 +69,49 @@ impl Session<'_> {
     async fn warehouses(&self) -> Result<Vec<i64>, Failure> {
         let sales = &self.options.sales;
         if sales.warehouses.is_empty() {
-            let shop = self.rest.record(SHOP, i64::from(self.options.web_shop), &["warehouses"]).await?;
-            let ids = shop.and_then(|shop| value::ids(&shop, &["warehouses"])).filter(|ids| !ids.is_empty());
-            let text = "the web shop has no warehouse; add one in Tryton, or give 'erp set' a --warehouse";
+            let shop = self
+                .rest
+                .record(SHOP, i64::from(self.options.web_shop), &["warehouses"])
+                .await?;
+            let ids = shop
+                .and_then(|shop| value::ids(&shop, &["warehouses"]))
+                .filter(|ids| !ids.is_empty());
+            let text =
+                "the web shop has no warehouse; add one in Tryton, or give 'erp set' a --warehouse";
             return ids.ok_or_else(|| Failure::Misconfigured(text.to_owned()));
         }
         let domain = list([condition("type", "=", Json::from("warehouse"))]);
-        let known = self.rest.search("stock.location", domain, &["type"]).await?;
-        sales.check_warehouses(&known.iter().filter_map(|row| id(row, &["id"])).collect::<Vec<_>>())?;
+        let known = self
+            .rest
+            .search("stock.location", domain, &["type"])
+            .await?;
+        sales.check_warehouses(
+            &known
+                .iter()
+                .filter_map(|row| id(row, &["id"]))
+                .collect::<Vec<_>>(),
+        )?;
         Ok(sales.warehouses.iter().copied().map(i64::from).collect())
     }
 
     /// The lines of our sales that are not processed yet, or whose shipment waits for a payment.
     fn lines_without_moves(&self) -> Vec<Json> {
-        let unprocessed = condition("sale.state", "in", list(["draft", "quotation", "confirmed"].map(Json::from)));
+        let unprocessed = condition(
+            "sale.state",
+            "in",
+            list(["draft", "quotation", "confirmed"].map(Json::from)),
+        );
         let unpaid = list([
             condition("sale.state", "=", Json::from("processing")),
             condition("sale.shipment_state", "=", Json::from("none")),
             condition("sale.shipment_method", "!=", Json::from("order")),
         ]);
         vec![
-            condition("sale.web_shop", "=", integer(i64::from(self.options.web_shop))),
+            condition(
+                "sale.web_shop",
+                "=",
+                integer(i64::from(self.options.web_shop)),
+            ),
             condition("product.type", "=", Json::from("goods")),
             condition("quantity", ">", integer(0)),
             list([Json::from("OR"), unprocessed, unpaid]),
@@ -90,9 +128,12 @@ impl Session<'_> {
     ) -> Result<(), Failure> {
         let mut after = Some(0);
         while let Some(last) = after {
-            let (rows, next) = page(&self.rest, model, domain, &["product.id", field], last).await?;
+            let (rows, next) =
+                page(&self.rest, model, domain, &["product.id", field], last).await?;
             for row in &rows {
-                let (product, qty) = id(row, &["product", "id"]).zip(quantity(row, field)).ok_or_else(unreadable)?;
+                let (product, qty) = id(row, &["product", "id"])
+                    .zip(quantity(row, field))
+                    .ok_or_else(unreadable)?;
                 *claimed.entry(product).or_default() += qty;
             }
             after = next;
@@ -103,9 +144,18 @@ impl Session<'_> {
 
 fn open_moves(warehouses: &Json) -> Vec<Json> {
     vec![
-        condition("state", "in", list(["staging", "draft", "assigned"].map(Json::from))),
+        condition(
+            "state",
+            "in",
+            list(["staging", "draft", "assigned"].map(Json::from)),
+        ),
         condition("to_location.type", "=", Json::from("customer")),
-        list([Json::from("from_location"), Json::from("child_of"), warehouses.clone(), Json::from("parent")]),
+        list([
+            Json::from("from_location"),
+            Json::from("child_of"),
+            warehouses.clone(),
+            Json::from("parent"),
+        ]),
     ]
 }
 
@@ -122,13 +172,19 @@ async fn page(
     if rows.len() < PAGE {
         return Ok((rows, None));
     }
-    let last = rows.last().and_then(|row| id(row, &["id"])).filter(|last| *last > after).ok_or_else(unreadable)?;
+    let last = rows
+        .last()
+        .and_then(|row| id(row, &["id"]))
+        .filter(|last| *last > after)
+        .ok_or_else(unreadable)?;
     Ok((rows, Some(last)))
 }
 
 /// `None` if a field is missing, which must not pass for zero.
 fn figure(product: &Json, claimed: Decimal) -> Option<Figure> {
-    if product.text("type")? != "goods" || product.get("consumable").and_then(Json::as_bool) == Some(true) {
+    if product.text("type")? != "goods"
+        || product.get("consumable").and_then(Json::as_bool) == Some(true)
+    {
         return Some(Figure::Untracked);
     }
     Some(Figure::Quantity(quantity(product, "quantity")? - claimed))

@@ -26,19 +26,37 @@ fn amount(text: &str) -> Decimal {
 }
 
 fn catalogue() -> Catalogue {
-    let product = |id, price: &str| Product { id, unit: PIECE, price: exact(price), taxes: Some(vec![7]) };
+    let product = |id, price: &str| Product {
+        id,
+        unit: PIECE,
+        price: exact(price),
+        taxes: Some(vec![7]),
+    };
     let products = HashMap::from([
         ("TEE".to_owned(), vec![product(11, "19.9")]),
         ("COFFEE".to_owned(), vec![product(12, "")]),
         ("SHIP".to_owned(), vec![product(13, "4.9")]),
         ("TWICE".to_owned(), vec![product(14, "1"), product(15, "1")]),
-        ("HIDDEN".to_owned(), vec![Product { taxes: None, ..product(16, "1") }]),
+        (
+            "HIDDEN".to_owned(),
+            vec![Product {
+                taxes: None,
+                ..product(16, "1")
+            }],
+        ),
     ]);
-    let units = [("C62", vec![]), ("KGM", vec![Unit { id: 2, digits: 3 }]), ("XBX", vec![])];
+    let units = [
+        ("C62", vec![]),
+        ("KGM", vec![Unit { id: 2, digits: 3 }]),
+        ("XBX", vec![]),
+    ];
     let tax = |id, rate: &str| Tax::new(id, format!("Tax {id}"), amount(rate), false);
     Catalogue {
         products,
-        units: units.into_iter().map(|(code, units)| (code.to_owned(), units)).collect(),
+        units: units
+            .into_iter()
+            .map(|(code, units)| (code.to_owned(), units))
+            .collect(),
         taxes: vec![tax(7, "19"), tax(8, "7"), tax(9, "7")],
         countries: HashMap::new(),
         currency: Some(3),
@@ -50,13 +68,31 @@ fn order(text: &str) -> Order {
 }
 
 fn mapped(order: &Order) -> Result<Json, Failure> {
-    let options = Options::read(r#"{"webShop":5,"skus":{"shipping":"SHIP"}}"#).expect("they can be read");
-    let shop =
-        Shop { name: "Shop".to_owned(), company: 4, company_name: "Acme".to_owned(), currency: "EUR".to_owned() };
+    let options =
+        Options::read(r#"{"webShop":5,"skus":{"shipping":"SHIP"}}"#).expect("they can be read");
+    let shop = Shop {
+        name: "Shop".to_owned(),
+        company: 4,
+        company_name: "Acme".to_owned(),
+        currency: "EUR".to_owned(),
+    };
     let catalogue = catalogue();
-    let mapping = Mapping { order, catalogue: &catalogue, options: &options, shop: &shop };
-    let buyer = Buyer { party: 21, invoice_address: 22, shipment_address: 23 };
-    mapping.sale("web/1", model::time::from_rfc3339("2026-03-01T23:59:59.000Z"), &buyer)
+    let mapping = Mapping {
+        order,
+        catalogue: &catalogue,
+        options: &options,
+        shop: &shop,
+    };
+    let buyer = Buyer {
+        party: 21,
+        invoice_address: 22,
+        shipment_address: 23,
+    };
+    mapping.sale(
+        "web/1",
+        model::time::from_rfc3339("2026-03-01T23:59:59.000Z"),
+        &buyer,
+    )
 }
 
 const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"2026-1","placedAt":"2026-03-02T00:30:00+01:00",
@@ -95,38 +131,81 @@ fn an_order_becomes_this_sale() {
 
 #[test]
 fn minimal_order_uses_the_product_price_and_taxes() {
-    let sale = mapped(&order(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2}]}"#));
+    let sale = mapped(&order(
+        r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2}]}"#,
+    ));
     let sale = sale.expect("it can be mapped").to_string();
-    assert!(sale.contains(r#""unit_price":{"__class__":"Decimal","decimal":"19.9"},"taxes":[["add",[7]]]"#), "{sale}");
+    assert!(
+        sale.contains(
+            r#""unit_price":{"__class__":"Decimal","decimal":"19.9"},"taxes":[["add",[7]]]"#
+        ),
+        "{sale}"
+    );
     // The date falls back to when the order was stored, and the number to our reference.
-    assert!(sale.contains(r#""year":2026,"month":3,"day":1},"reference":"web/1""#), "{sale}");
+    assert!(
+        sale.contains(r#""year":2026,"month":3,"day":1},"reference":"web/1""#),
+        "{sale}"
+    );
     // Totals without tax mean that the order is tax-free.
-    let exempt =
-        r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2,"total":"9"}],"totals":{"gross":"9"}}"#;
-    let sale = mapped(&order(exempt)).expect("it can be mapped").to_string();
-    assert!(sale.contains(r#""decimal":"4.5"},"taxes":[["add",[]]]"#), "{sale}");
+    let exempt = r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2,"total":"9"}],"totals":{"gross":"9"}}"#;
+    let sale = mapped(&order(exempt))
+        .expect("it can be mapped")
+        .to_string();
+    assert!(
+        sale.contains(r#""decimal":"4.5"},"taxes":[["add",[]]]"#),
+        "{sale}"
+    );
 }
 
 #[test]
 fn unmappable_line_is_rejected_with_its_number() {
     let first = r#"{"sku":"TEE","qty":1,"unitPrice":"1"}"#;
     for (line, reply) in [
-        (r#"{"sku":"NOPE","qty":1}"#, "unknown SKU NOPE: the ERP has no product with this code"),
-        (r#"{"sku":"TWICE","qty":1}"#, "the ERP has 2 products with the code TWICE"),
-        (r#"{"sku":"TEE","qty":"0.5"}"#, "0.5 has more decimals than the ERP's unit allows (0)"),
-        (r#"{"sku":"TEE","qty":1,"unit":"XBX"}"#, "the unit XBX has no unit in the ERP; choose one with --unit XBX=ID"),
-        (r#"{"sku":"COFFEE","qty":1}"#, "it has no price, and the product has none in the ERP"),
-        (r#"{"sku":"TEE","qty":1,"unit":"KGM"}"#, "it has no price, and the ERP's price is for another unit"),
-        (r#"{"name":"Something","qty":1}"#, "it has neither a price nor a product that has one"),
+        (
+            r#"{"sku":"NOPE","qty":1}"#,
+            "unknown SKU NOPE: the ERP has no product with this code",
+        ),
+        (
+            r#"{"sku":"TWICE","qty":1}"#,
+            "the ERP has 2 products with the code TWICE",
+        ),
+        (
+            r#"{"sku":"TEE","qty":"0.5"}"#,
+            "0.5 has more decimals than the ERP's unit allows (0)",
+        ),
+        (
+            r#"{"sku":"TEE","qty":1,"unit":"XBX"}"#,
+            "the unit XBX has no unit in the ERP; choose one with --unit XBX=ID",
+        ),
+        (
+            r#"{"sku":"COFFEE","qty":1}"#,
+            "it has no price, and the product has none in the ERP",
+        ),
+        (
+            r#"{"sku":"TEE","qty":1,"unit":"KGM"}"#,
+            "it has no price, and the ERP's price is for another unit",
+        ),
+        (
+            r#"{"name":"Something","qty":1}"#,
+            "it has neither a price nor a product that has one",
+        ),
         (
             r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"rate":23}]}"#,
             "the ERP has no tax of 23 % on sales; create it there",
         ),
-        (r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"amount":1}]}"#, "it has a tax without a rate"),
+        (
+            r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"amount":1}]}"#,
+            "it has a tax without a rate",
+        ),
     ] {
-        let order = order(&format!(r#"{{"customerId":"c","currency":"EUR","items":[{first},{line}]}}"#));
+        let order = order(&format!(
+            r#"{{"customerId":"c","currency":"EUR","items":[{first},{line}]}}"#
+        ));
         let failure = mapped(&order).unwrap_err();
-        assert_eq!((failure.kind(), failure.to_string()), (FailureKind::Rejected, format!("item 2: {reply}")));
+        assert_eq!(
+            (failure.kind(), failure.to_string()),
+            (FailureKind::Rejected, format!("item 2: {reply}"))
+        );
     }
     let several = order(
         r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"rate":"7.00"}]}]}"#,
@@ -134,7 +213,14 @@ fn unmappable_line_is_rejected_with_its_number() {
     let reply =
         "item 1: the ERP has several matching taxes; choose one: --tax 7=8 ('Tax 8'), --tax 7=9 ('Tax 9')".to_owned();
     let missing = Source::Tax("7".to_owned());
-    assert_eq!(mapped(&several), Err(Failure::Unmapped { missing, kind: FailureKind::Conflict, detail: reply }));
+    assert_eq!(
+        mapped(&several),
+        Err(Failure::Unmapped {
+            missing,
+            kind: FailureKind::Conflict,
+            detail: reply
+        })
+    );
     let foreign = order(r#"{"customerId":"c","currency":"CZK","items":[{"sku":"TEE","qty":1}]}"#);
     let reply = "item 1: it has no price, and the ERP's price is in EUR".to_owned();
     assert_eq!(mapped(&foreign), Err(Failure::Rejected(reply)));
@@ -155,10 +241,16 @@ fn options_are_strict_and_round_trip() {
         r#"{"webShop":5,"company":4,"target":"draft","payments":"ignore","units":{"KGM":2},"taxes":{"5.5":3},"skus":{"fee":"F"}}"#,
     ] {
         let options = Options::read(kept).expect("they can be read");
-        assert_eq!(serde_json::to_string(&options).expect("they can be written"), kept);
+        assert_eq!(
+            serde_json::to_string(&options).expect("they can be written"),
+            kept
+        );
     }
     let smallest = Options::read(r#"{"webShop":5}"#).expect("they can be read");
-    assert_eq!((smallest.sales.target, smallest.sales.payments), (Target::Confirmed, Payments::Note));
+    assert_eq!(
+        (smallest.sales.target, smallest.sales.payments),
+        (Target::Confirmed, Payments::Note)
+    );
     for wrong in [
         "{}",
         r#"{"webShop":0}"#,
@@ -169,6 +261,9 @@ fn options_are_strict_and_round_trip() {
         r#"{"webShop":1,"skus":{"freight":"A"}}"#,
         r#"{"webShop":1,"tragets":"draft"}"#,
     ] {
-        assert!(matches!(Options::read(wrong), Err(Failure::Misconfigured(_))), "{wrong}");
+        assert!(
+            matches!(Options::read(wrong), Err(Failure::Misconfigured(_))),
+            "{wrong}"
+        );
     }
 }

@@ -8,7 +8,10 @@ use model::time::Timestamp;
 use rust_decimal::Decimal;
 
 pub(super) fn amount(value: Decimal) -> Json {
-    Json::object([("__class__", Json::from("Decimal")), ("decimal", Json::from(value.to_string()))])
+    Json::object([
+        ("__class__", Json::from("Decimal")),
+        ("decimal", Json::from(value.to_string())),
+    ])
 }
 
 pub(super) fn date(day: NaiveDate) -> Json {
@@ -29,7 +32,10 @@ pub(super) fn instant(moment: Timestamp) -> Json {
         ("hour", integer(i64::from(moment.hour()))),
         ("minute", integer(i64::from(moment.minute()))),
         ("second", integer(i64::from(moment.second()))),
-        ("microsecond", integer(i64::from(moment.nanosecond() / 1_000))),
+        (
+            "microsecond",
+            integer(i64::from(moment.nanosecond() / 1_000)),
+        ),
     ])
 }
 
@@ -40,13 +46,17 @@ pub(super) fn create(records: impl IntoIterator<Item = Json>) -> Json {
 
 /// The action that links existing records.
 pub(super) fn linked(ids: &[i64]) -> Json {
-    list([list([Json::from("add"), list(ids.iter().copied().map(integer))])])
+    list([list([
+        Json::from("add"),
+        list(ids.iter().copied().map(integer)),
+    ])])
 }
 
 /// The ids at a path, which holds either ids or records.
 pub(super) fn ids(record: &Json, path: &[&str]) -> Option<Vec<i64>> {
     let each = at(record, path)?.as_array()?.iter();
-    each.map(|value| id(value, &[]).or_else(|| id(value, &["id"]))).collect()
+    each.map(|value| id(value, &[]).or_else(|| id(value, &["id"])))
+        .collect()
 }
 
 /// The decimal at a path.

@@ -21,7 +21,13 @@ pub const ZONE: &str = "/wp-json/?_fields=timezone_string";
 #[must_use]
 pub fn zone(body: &str) -> Option<Tz> {
     let body = read(body)?;
-    body.text("timezone_string").and_then(|name| if name.is_empty() { Some(Tz::UTC) } else { name.parse().ok() })
+    body.text("timezone_string").and_then(|name| {
+        if name.is_empty() {
+            Some(Tz::UTC)
+        } else {
+            name.parse().ok()
+        }
+    })
 }
 
 /// The latest time, not after `moment`, outside the hours in which `zone` (or any zone) changes its
@@ -33,9 +39,15 @@ pub fn zone(body: &str) -> Option<Tz> {
 pub fn safe_cursor(mut moment: Timestamp, zone: Option<&Tz>) -> Timestamp {
     let zones = zone.map_or(&TZ_VARIANTS[..], std::slice::from_ref);
     let is_skipped = |zone: &Tz, moment| zone.from_local_datetime(&moment).earliest().is_none();
-    let is_twice =
-        |zone: &Tz, moment| zone.from_local_datetime(&zone.from_utc_datetime(&moment).naive_local()).single().is_none();
-    while zones.iter().any(|zone| is_skipped(zone, moment) || is_twice(zone, moment)) {
+    let is_twice = |zone: &Tz, moment| {
+        zone.from_local_datetime(&zone.from_utc_datetime(&moment).naive_local())
+            .single()
+            .is_none()
+    };
+    while zones
+        .iter()
+        .any(|zone| is_skipped(zone, moment) || is_twice(zone, moment))
+    {
         moment -= TimeDelta::seconds(i64::from(moment.num_seconds_from_midnight() % 3600 + 1));
     }
     moment
@@ -57,13 +69,20 @@ fn by_date(order: &str, since: Timestamp, page_size: i32, page: u32) -> String {
 /// The path of the statuses of these orders. Orders in the trash are not listed.
 #[must_use]
 pub fn statuses_of(ids: &[String]) -> String {
-    format!("{ORDERS}?include={}&per_page={}&_fields=id,status", ids.join(","), ids.len())
+    format!(
+        "{ORDERS}?include={}&per_page={}&_fields=id,status",
+        ids.join(","),
+        ids.len()
+    )
 }
 
 /// The path of the last 100 orders that were moved to the trash after `since`.
 #[must_use]
 pub fn trashed(since: Timestamp) -> String {
-    format!("{}&status=trash&_fields=id,status", by_date("desc", since, 100, 1))
+    format!(
+        "{}&status=trash&_fields=id,status",
+        by_date("desc", since, 100, 1)
+    )
 }
 
 /// The path of an order's refunds, with their lines.
@@ -125,11 +144,15 @@ fn json_in(body: &str) -> Option<&str> {
         let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
         values.next()?.ok().map(|_| values.byte_offset())
     };
-    let body = body.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}');
+    let body =
+        body.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}');
     if length(body) == Some(body.len()) {
         return Some(body);
     }
-    let page = ["<html", "<HTML", "<!DOCTYPE", "<!doctype"].iter().filter_map(|tag| body.find(tag)).min();
+    let page = ["<html", "<HTML", "<!DOCTYPE", "<!doctype"]
+        .iter()
+        .filter_map(|tag| body.find(tag))
+        .min();
     let mut longest = "";
     let mut end = 0;
     for (start, _) in body[..page.unwrap_or(body.len())].match_indices(['[', '{']) {
@@ -145,10 +168,18 @@ fn json_in(body: &str) -> Option<&str> {
 
 /// Whether `rest`, which begins with a bracket, looks like a record or a list of records.
 fn may_begin_json(before: &str, rest: &str) -> bool {
-    match (rest.as_bytes()[0], rest[1..].trim_start().as_bytes().first()) {
+    match (
+        rest.as_bytes()[0],
+        rest[1..].trim_start().as_bytes().first(),
+    ) {
         (b'{', Some(b'"')) | (b'[', Some(b'{')) => true,
         // In the middle of a line, `[]` belongs to a warning.
-        (b'[', Some(b']')) => before.is_empty() || before.trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']),
+        (b'[', Some(b']')) => {
+            before.is_empty()
+                || before
+                    .trim_end_matches([' ', '\u{feff}'])
+                    .ends_with(['\n', '>'])
+        }
         _ => false,
     }
 }
@@ -195,21 +226,40 @@ fn to_payload(order: &RawValue) -> String {
 #[must_use]
 pub fn statuses(body: &str) -> Option<Vec<(String, String)>> {
     let body = read(body)?;
-    let orders = body.as_array().filter(|orders| orders.len() <= MAX_ORDERS)?.iter();
-    Some(orders.filter_map(|order| Some((id(order)?, order.text("status")?.to_owned()))).collect())
+    let orders = body
+        .as_array()
+        .filter(|orders| orders.len() <= MAX_ORDERS)?
+        .iter();
+    Some(
+        orders
+            .filter_map(|order| Some((id(order)?, order.text("status")?.to_owned())))
+            .collect(),
+    )
 }
 
 /// When the earliest of these notes was written.
 #[must_use]
 pub fn first_note(notes: &[Json]) -> Option<Timestamp> {
-    notes.iter().filter_map(|note| instant(note, "date_created_gmt")).min()
+    notes
+        .iter()
+        .filter_map(|note| instant(note, "date_created_gmt"))
+        .min()
 }
 
 /// The `message` of an error, or the title of an error page.
 #[must_use]
 pub fn error_message(body: &str) -> String {
     let message = read(body).and_then(|body| text(&body, "message").map(String::from));
-    let title = || Some(body.split_once("<title>")?.1.split_once("</title>")?.0.trim().to_owned());
+    let title = || {
+        Some(
+            body.split_once("<title>")?
+                .1
+                .split_once("</title>")?
+                .0
+                .trim()
+                .to_owned(),
+        )
+    };
     message.or_else(title).unwrap_or_default()
 }
 
@@ -234,7 +284,13 @@ pub fn webhooks(body: &str) -> Option<Vec<WebhookStatus>> {
 /// The number of each listed order. `None` if it is not a list.
 #[must_use]
 pub fn numbers(body: &str) -> Option<Vec<String>> {
-    Some(read(body)?.as_array()?.iter().filter_map(|order| text(order, "number").map(String::from)).collect())
+    Some(
+        read(body)?
+            .as_array()?
+            .iter()
+            .filter_map(|order| text(order, "number").map(String::from))
+            .collect(),
+    )
 }
 
 #[cfg(test)]
@@ -247,8 +303,10 @@ mod tests {
         assert!(orders(&list(MAX_ORDERS)).is_some());
         assert!(orders(&list(MAX_ORDERS + 1)).is_none());
         assert!(read(&list(200_000)).is_none());
-        let large =
-            format!(r#"[{{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","note":"{}"}}]"#, "x".repeat(MAX_ORDER));
+        let large = format!(
+            r#"[{{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","note":"{}"}}]"#,
+            "x".repeat(MAX_ORDER)
+        );
         assert_eq!(
             orders(&large).unwrap(),
             [r#"{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","_too_large":true}"#]
@@ -267,17 +325,33 @@ mod tests {
             ("2026-10-25T01:15:00", "2026-10-24T19:59:59"),
             ("2026-10-25T03:00:00", "2026-10-25T03:00:00"),
         ] {
-            assert_eq!(Ok(safe_cursor(moment.parse().unwrap(), None)), expected.parse());
+            assert_eq!(
+                Ok(safe_cursor(moment.parse().unwrap(), None)),
+                expected.parse()
+            );
         }
-        for (name, expected) in [("Europe/Bratislava", "2026-10-24T23:59:59"), ("", "2026-10-25T01:15:00")] {
+        for (name, expected) in [
+            ("Europe/Bratislava", "2026-10-24T23:59:59"),
+            ("", "2026-10-25T01:15:00"),
+        ] {
             let zone = zone(&serde_json::json!({ "timezone_string": name }).to_string());
-            assert_eq!(Ok(safe_cursor("2026-10-25T01:15:00".parse().unwrap(), zone.as_ref())), expected.parse());
+            assert_eq!(
+                Ok(safe_cursor(
+                    "2026-10-25T01:15:00".parse().unwrap(),
+                    zone.as_ref()
+                )),
+                expected.parse()
+            );
         }
     }
 
     #[test]
     fn an_unreadable_order_hides_no_other() {
-        let all = [r#"{"id":1,"note":"\u0000"}"#, r#"{"id":2,"note":"\ud800"}"#, r#"{"id":3}"#];
+        let all = [
+            r#"{"id":1,"note":"\u0000"}"#,
+            r#"{"id":2,"note":"\ud800"}"#,
+            r#"{"id":3}"#,
+        ];
         assert_eq!(orders(&format!("[{}]", all.join(","))).unwrap(), all);
     }
 
@@ -287,10 +361,17 @@ mod tests {
         let warning = "<br />\n<b>Warning</b>: Undefined array key [x] in <b>/a.php</b> on line <b>12</b><br />\n";
         for before in ["", "\u{feff}", warning, "\u{feff}\r\n"] {
             let found = statuses(&format!("{before}{order}"));
-            assert_eq!(found, Some(vec![("7".to_owned(), "processing".to_owned())]), "{before}");
+            assert_eq!(
+                found,
+                Some(vec![("7".to_owned(), "processing".to_owned())]),
+                "{before}"
+            );
         }
         assert_eq!(orders("<html><title>Maintenance</title></html>"), None);
-        assert_eq!(error_message("<html><title>Maintenance</title></html>"), "Maintenance");
+        assert_eq!(
+            error_message("<html><title>Maintenance</title></html>"),
+            "Maintenance"
+        );
         assert_eq!(
             error_message(r#"{"code":"x","message":"Sorry, you cannot list resources."}"#),
             "Sorry, you cannot list resources."
@@ -302,8 +383,18 @@ mod tests {
         let list = r#"[{"id":7,"note":"<html> []"}]"#;
         let dump = "Array\n(\n    [0] => x\n)\n";
         for before in ["", "Notice: $list[] is deprecated", dump, r#"{"debug":1}"#] {
-            for after in ["", "\n<!-- cached in 0.1 s -->", dump, "0", "<!DOCTYPE html><title>Fatal error</title>"] {
-                assert_eq!(json_in(&format!("{before}{list}{after}")), Some(list), "{before} {after}");
+            for after in [
+                "",
+                "\n<!-- cached in 0.1 s -->",
+                dump,
+                "0",
+                "<!DOCTYPE html><title>Fatal error</title>",
+            ] {
+                assert_eq!(
+                    json_in(&format!("{before}{list}{after}")),
+                    Some(list),
+                    "{before} {after}"
+                );
             }
         }
         assert_eq!(json_in("[]<!-- cached -->"), Some("[]"));
@@ -312,7 +403,13 @@ mod tests {
     #[test]
     fn no_part_of_a_page_or_of_truncated_json_is_a_response() {
         let page = "<!DOCTYPE html><script>\n[]\n</script>";
-        for body in [page, "[{\"id\":1},\n{\"id\":2}", "[]\n[{\"id\":1,\"refunds\":[]", "Error in $list[]", ""] {
+        for body in [
+            page,
+            "[{\"id\":1},\n{\"id\":2}",
+            "[]\n[{\"id\":1,\"refunds\":[]",
+            "Error in $list[]",
+            "",
+        ] {
             assert_eq!(json_in(body), None, "{body}");
         }
     }

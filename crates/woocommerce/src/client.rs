@@ -8,7 +8,8 @@ use connector::Failure;
 use connector::http::{Client, Peer, Response, retry_after};
 use connector::outcome::shortened;
 use connector::shop::{
-    ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus, WebhookTarget,
+    ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus,
+    WebhookTarget,
 };
 use connector::stock::{Adjusted, Product, Progress};
 use model::json::Json;
@@ -27,7 +28,8 @@ const MAX_RESPONSE: usize = 16 * 1024 * 1024;
 /// The most pages of order numbers or webhooks that are read.
 const MAX_PAGES: u32 = 100;
 
-const NO_WRITE_ACCESS: &str = "the key has no write access: change it in WooCommerce > Settings > Advanced > REST API";
+const NO_WRITE_ACCESS: &str =
+    "the key has no write access: change it in WooCommerce > Settings > Advanced > REST API";
 
 pub(super) struct RestClient {
     client: Client,
@@ -39,8 +41,14 @@ pub(super) struct RestClient {
 
 impl RestClient {
     pub(super) fn new(access: ApiAccess<'_>) -> Result<RestClient, ShopError> {
-        let misconfigured = |message| ShopError { kind: ShopErrorKind::Misconfigured, message };
-        access.client.check(access.url).map_err(|failure| transport_error(&failure))?;
+        let misconfigured = |message| ShopError {
+            kind: ShopErrorKind::Misconfigured,
+            message,
+        };
+        access
+            .client
+            .check(access.url)
+            .map_err(|failure| transport_error(&failure))?;
         let Some(key) = access.key.and_then(ApiKey::parse) else {
             return Err(misconfigured(format!(
                 "the service has no API key for the shop: set the variable {} to ck_…:cs_… and restart it",
@@ -58,21 +66,33 @@ impl RestClient {
 
     /// Sends a GET, or a POST if there is a body.
     async fn send(&self, path: &str, json: Option<String>) -> Result<(Url, Response), ShopError> {
-        let url = self.client.check(&format!("{}{path}", self.home)).map_err(|failure| transport_error(&failure))?;
+        let url = self
+            .client
+            .check(&format!("{}{path}", self.home))
+            .map_err(|failure| transport_error(&failure))?;
         let method = if json.is_some() { "POST" } else { "GET" };
-        let response = self.key.send(&self.client, method, url.clone(), json, MAX_RESPONSE).await;
+        let response = self
+            .key
+            .send(&self.client, method, url.clone(), json, MAX_RESPONSE)
+            .await;
         Ok((url, response.map_err(|failure| transport_error(&failure))?))
     }
 
     /// Sends a GET and parses its body with `parse`, which returns `None` for an unexpected one.
-    async fn get<T>(&self, path: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, ShopError> {
+    async fn get<T>(
+        &self,
+        path: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<T, ShopError> {
         let mut retries = 0;
         loop {
             let (url, response) = self.send(path, None).await?;
             let Err(error) = check_status(&url, &response) else {
                 return parse(&response.body).ok_or_else(|| unexpected_body(&response.body));
             };
-            let delay = error.rate_limit_delay(retries).filter(|_| self.waits_for_rate_limit);
+            let delay = error
+                .rate_limit_delay(retries)
+                .filter(|_| self.waits_for_rate_limit);
             tokio::time::sleep(delay.ok_or(error)?).await;
             retries += 1;
         }
@@ -82,12 +102,18 @@ impl RestClient {
     async fn post(&self, path: &str, json: String) -> Result<String, ShopError> {
         let (url, response) = self.send(path, Some(json)).await?;
         check_status(&url, &response).map_err(|error| match error.kind {
-            ShopErrorKind::Denied => ShopError { message: NO_WRITE_ACCESS.to_owned(), ..error },
+            ShopErrorKind::Denied => ShopError {
+                message: NO_WRITE_ACCESS.to_owned(),
+                ..error
+            },
             // The usual advice promises a retry.
             ShopErrorKind::Overloaded => {
                 let status = response.status;
                 let quote = quote(&response.body);
-                ShopError { message: format!("the shop responds with the status {status}{quote}"), ..error }
+                ShopError {
+                    message: format!("the shop responds with the status {status}{quote}"),
+                    ..error
+                }
             }
             _ => error,
         })?;
@@ -103,10 +129,15 @@ impl RestClient {
         }
         // A plugin that crashes on one order must not keep the others from being fetched.
         check_status(&url, &response).map_err(|error| match response.status {
-            500 => ShopError { kind: ShopErrorKind::BadResponse, ..error },
+            500 => ShopError {
+                kind: ShopErrorKind::BadResponse,
+                ..error
+            },
             _ => error,
         })?;
-        api::order(&response.body).map(Some).ok_or_else(|| unexpected_body(&response.body))
+        api::order(&response.body)
+            .map(Some)
+            .ok_or_else(|| unexpected_body(&response.body))
     }
 
     /// Adds all pages of a collection to `catalogue`. Pages shift when a product is deleted, and a
@@ -120,17 +151,26 @@ impl RestClient {
         let mut page = 1;
         loop {
             let path = stock::listing(collection, &format!("page={page}"));
-            let listed = self.get(&path, |body| stock::parse(body, &self.settings)).await?;
+            let listed = self
+                .get(&path, |body| stock::parse(body, &self.settings))
+                .await?;
             let is_last = listed.len() < stock::PAGE;
             let known = catalogue.len();
-            catalogue.extend(listed.into_iter().map(|listed| (listed.product.id.id, listed)));
+            catalogue.extend(
+                listed
+                    .into_iter()
+                    .map(|listed| (listed.product.id.id, listed)),
+            );
             progress(catalogue.len());
             if is_last {
                 return Ok(());
             }
             if catalogue.len() == known {
                 let message = "the shop returns the same products for every page".to_owned();
-                return Err(ShopError { kind: ShopErrorKind::BadResponse, message });
+                return Err(ShopError {
+                    kind: ShopErrorKind::BadResponse,
+                    message,
+                });
             }
             page += 1;
         }
@@ -144,21 +184,39 @@ impl ShopApi for RestClient {
         if api::safe_cursor(wanted, None) == wanted {
             return Ok(wanted);
         }
-        Ok(api::safe_cursor(wanted, self.get(api::ZONE, api::zone).await.ok().as_ref()))
+        Ok(api::safe_cursor(
+            wanted,
+            self.get(api::ZONE, api::zone).await.ok().as_ref(),
+        ))
     }
 
-    async fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<Vec<String>> {
-        self.get(&api::changes(since, page_size, page), api::orders).await
+    async fn changed_orders(
+        &self,
+        since: Timestamp,
+        page_size: i32,
+        page: u32,
+    ) -> ShopResult<Vec<String>> {
+        self.get(&api::changes(since, page_size, page), api::orders)
+            .await
     }
 
     async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<(String, Stage)>> {
-        let statuses = self.get(&api::statuses_of(order_ids), api::statuses).await?;
-        Ok(statuses.into_iter().map(|(id, status)| (id, self.settings.stage_of(&status))).collect())
+        let statuses = self
+            .get(&api::statuses_of(order_ids), api::statuses)
+            .await?;
+        Ok(statuses
+            .into_iter()
+            .map(|(id, status)| (id, self.settings.stage_of(&status)))
+            .collect())
     }
 
     async fn deleted_orders(&self, since: Timestamp) -> ShopResult<Vec<String>> {
         let listed = self.get(&api::trashed(since), api::statuses).await?;
-        Ok(listed.into_iter().filter(|(_, status)| status == "trash").map(|(id, _)| id).collect())
+        Ok(listed
+            .into_iter()
+            .filter(|(_, status)| status == "trash")
+            .map(|(id, _)| id)
+            .collect())
     }
 
     async fn order(&self, order_id: &str) -> ShopResult<Option<String>> {
@@ -171,30 +229,51 @@ impl ShopApi for RestClient {
         }
         // It may have recovered between the two requests.
         let order = self.find_order(order_id).await?;
-        Ok(Some(order.unwrap_or_else(|| json!({ "id": order_id }).to_string())))
+        Ok(Some(
+            order.unwrap_or_else(|| json!({ "id": order_id }).to_string()),
+        ))
     }
 
     async fn refunds(&self, order_id: &str, currency: Currency) -> ShopResult<Vec<ShopRefund>> {
         let parse = |body: &str| {
             let listed = api::read(body)?;
-            Some(listed.as_array()?.iter().filter_map(|listed| refund::parse(listed, currency)).collect())
+            Some(
+                listed
+                    .as_array()?
+                    .iter()
+                    .filter_map(|listed| refund::parse(listed, currency))
+                    .collect(),
+            )
         };
         self.get(&api::refunds(order_id), parse).await
     }
 
     async fn purchased_at(&self, order_id: &str) -> ShopResult<Option<Timestamp>> {
         // WooCommerce writes an order's first note when it is purchased.
-        let parse = |body: &str| api::read(body).as_ref().and_then(Json::as_array).map(api::first_note);
+        let parse = |body: &str| {
+            api::read(body)
+                .as_ref()
+                .and_then(Json::as_array)
+                .map(api::first_note)
+        };
         self.get(&api::notes(order_id), parse).await
     }
 
     async fn webhooks(&self, path: &str) -> ShopResult<Vec<WebhookStatus>> {
         let mut ours = Vec::new();
         for page in 1..=MAX_PAGES {
-            let listing = format!("{}?per_page=100&page={page}&_={}", api::WEBHOOKS, api::nonce());
+            let listing = format!(
+                "{}?per_page=100&page={page}&_={}",
+                api::WEBHOOKS,
+                api::nonce()
+            );
             let found = self.get(&listing, api::webhooks).await?;
             let is_last = found.len() < 100;
-            ours.extend(found.into_iter().filter(|webhook| webhook.url.ends_with(path)));
+            ours.extend(
+                found
+                    .into_iter()
+                    .filter(|webhook| webhook.url.ends_with(path)),
+            );
             if is_last {
                 break;
             }
@@ -210,15 +289,25 @@ impl ShopApi for RestClient {
             "delivery_url": target.url,
             "secret": target.secret,
         });
-        self.post(api::WEBHOOKS, webhook.to_string()).await.map(drop)
+        self.post(api::WEBHOOKS, webhook.to_string())
+            .await
+            .map(drop)
     }
 
-    async fn activate_webhook(&self, id: &str, target: Option<WebhookTarget<'_>>) -> ShopResult<()> {
+    async fn activate_webhook(
+        &self,
+        id: &str,
+        target: Option<WebhookTarget<'_>>,
+    ) -> ShopResult<()> {
         let changes = match target {
-            Some(target) => json!({ "status": "active", "delivery_url": target.url, "secret": target.secret }),
+            Some(target) => {
+                json!({ "status": "active", "delivery_url": target.url, "secret": target.secret })
+            }
             None => json!({ "status": "active" }),
         };
-        self.post(&format!("{}/{id}", api::WEBHOOKS), changes.to_string()).await.map(drop)
+        self.post(&format!("{}/{id}", api::WEBHOOKS), changes.to_string())
+            .await
+            .map(drop)
     }
 
     async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>> {
@@ -236,17 +325,25 @@ impl ShopApi for RestClient {
 
     async fn products(&self, progress: Progress<'_>) -> ShopResult<Vec<Product>> {
         let mut catalogue = BTreeMap::new();
-        self.list_products(&stock::collection(None), &mut catalogue, progress).await?;
-        let parents: Vec<i64> =
-            catalogue.iter().filter(|(_, listed)| listed.product.has_variations).map(|(id, _)| *id).collect();
+        self.list_products(&stock::collection(None), &mut catalogue, progress)
+            .await?;
+        let parents: Vec<i64> = catalogue
+            .iter()
+            .filter(|(_, listed)| listed.product.has_variations)
+            .map(|(id, _)| *id)
+            .collect();
         if parents.is_empty() {
             return Ok(stock::products(catalogue));
         }
-        match self.list_products(stock::ALL_VARIATIONS, &mut catalogue, progress).await {
+        match self
+            .list_products(stock::ALL_VARIATIONS, &mut catalogue, progress)
+            .await
+        {
             // An older shop responds with 404, and takes one request for each product.
             Err(error) if error.kind == ShopErrorKind::BadResponse => {
                 for parent in parents {
-                    self.list_products(&stock::collection(Some(parent)), &mut catalogue, progress).await?;
+                    self.list_products(&stock::collection(Some(parent)), &mut catalogue, progress)
+                        .await?;
                 }
             }
             listed => listed?,
@@ -256,12 +353,21 @@ impl ShopApi for RestClient {
 
     async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>> {
         let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
-        let path = stock::listing(&stock::collection(parent), &format!("include={}", ids.join(",")));
-        let listed = self.get(&path, |body| stock::parse(body, &self.settings)).await?;
+        let path = stock::listing(
+            &stock::collection(parent),
+            &format!("include={}", ids.join(",")),
+        );
+        let listed = self
+            .get(&path, |body| stock::parse(body, &self.settings))
+            .await?;
         Ok(listed.into_iter().map(|listed| listed.product).collect())
     }
 
-    async fn adjust_stock(&self, parent: Option<i64>, deltas: &[(i64, i64)]) -> ShopResult<Vec<Adjusted>> {
+    async fn adjust_stock(
+        &self,
+        parent: Option<i64>,
+        deltas: &[(i64, i64)],
+    ) -> ShopResult<Vec<Adjusted>> {
         let path = format!("{}/batch", stock::collection(parent));
         let body = self.post(&path, stock::batch(deltas)).await?;
         stock::adjusted(&body, deltas).ok_or_else(|| unexpected_body(&body))
@@ -269,16 +375,32 @@ impl ShopApi for RestClient {
 }
 
 fn transport_error(failure: &Failure) -> ShopError {
-    let kind =
-        if matches!(failure, Failure::Unknown(_)) { ShopErrorKind::Overloaded } else { ShopErrorKind::Unreachable };
-    ShopError { kind, message: failure.to_string() }
+    let kind = if matches!(failure, Failure::Unknown(_)) {
+        ShopErrorKind::Overloaded
+    } else {
+        ShopErrorKind::Unreachable
+    };
+    ShopError {
+        kind,
+        message: failure.to_string(),
+    }
 }
 
 fn check_status(url: &Url, response: &Response) -> Result<(), ShopError> {
     use ShopErrorKind::{BadResponse, Denied, Overloaded, RateLimited, Unreachable};
-    let header = |name: &str| response.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let header = |name: &str| {
+        response
+            .headers
+            .get(name)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default()
+    };
     let status = |advice: &str| {
-        format!("the shop responds with the status {}{}; {advice}", response.status, quote(&response.body))
+        format!(
+            "the shop responds with the status {}{}; {advice}",
+            response.status,
+            quote(&response.body)
+        )
     };
     let (kind, message) = match response.status {
         200 | 201 => return Ok(()),
@@ -315,16 +437,29 @@ fn check_status(url: &Url, response: &Response) -> Result<(), ShopError> {
 fn unexpected_body(body: &str) -> ShopError {
     let quote = quote(body);
     // Without a title or a message, the body was probably truncated, by our limit or by PHP's.
-    let kind = if quote.is_empty() { ShopErrorKind::Overloaded } else { ShopErrorKind::BadResponse };
-    let message =
-        format!("the shop's response is not what was requested{quote}: is it in maintenance, or not a WooCommerce?");
+    let kind = if quote.is_empty() {
+        ShopErrorKind::Overloaded
+    } else {
+        ShopErrorKind::BadResponse
+    };
+    let message = format!(
+        "the shop's response is not what was requested{quote}: is it in maintenance, or not a WooCommerce?"
+    );
     ShopError { kind, message }
 }
 
 /// The shop's own error message in parentheses, or nothing.
 fn quote(body: &str) -> String {
-    let message: String = api::error_message(body).chars().filter(|c| !c.is_control()).take(200).collect();
-    if message.is_empty() { message } else { format!(" ('{message}')") }
+    let message: String = api::error_message(body)
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(200)
+        .collect();
+    if message.is_empty() {
+        message
+    } else {
+        format!(" ('{message}')")
+    }
 }
 
 #[cfg(test)]
@@ -339,18 +474,65 @@ mod tests {
         let denied = r#"{"code":"woocommerce_rest_cannot_view","message":"Sorry."}"#;
         let page = "<html><title>Maintenance</title></html>";
         for (status, (name, value), body, kind, expected) in [
-            (301, ("location", "https://new.example/?key=5"), "", Unreachable, "to https://new.example/: give"),
-            (401, ("link", "<http://shop.example/wp-json/>"), denied, Unreachable, "reached by HTTPS"),
-            (401, ("link", "<https://shop.example/wp-json/>"), denied, Denied, "401 ('Sorry.'); the key has no read"),
-            (403, ("server", "nginx"), denied, Denied, "403 ('Sorry.'); the key has no read"),
+            (
+                301,
+                ("location", "https://new.example/?key=5"),
+                "",
+                Unreachable,
+                "to https://new.example/: give",
+            ),
+            (
+                401,
+                ("link", "<http://shop.example/wp-json/>"),
+                denied,
+                Unreachable,
+                "reached by HTTPS",
+            ),
+            (
+                401,
+                ("link", "<https://shop.example/wp-json/>"),
+                denied,
+                Denied,
+                "401 ('Sorry.'); the key has no read",
+            ),
+            (
+                403,
+                ("server", "nginx"),
+                denied,
+                Denied,
+                "403 ('Sorry.'); the key has no read",
+            ),
             (403, ("server", "nginx"), page, Unreachable, "a firewall"),
-            (429, ("retry-after", "30"), "", RateLimited(Some(Duration::from_secs(30))), "429"),
-            (503, ("retry-after", "60"), page, Overloaded, "503 ('Maintenance')"),
+            (
+                429,
+                ("retry-after", "30"),
+                "",
+                RateLimited(Some(Duration::from_secs(30))),
+                "429",
+            ),
+            (
+                503,
+                ("retry-after", "60"),
+                page,
+                Overloaded,
+                "503 ('Maintenance')",
+            ),
         ] {
-            let headers = [(name.parse().unwrap(), value.parse().unwrap())].into_iter().collect();
-            let response = Response { status, headers, body: body.to_owned(), ..Response::default() };
-            let error = check_status(&"https://shop.example".parse().unwrap(), &response).unwrap_err();
-            assert!(error.kind == kind && error.message.contains(expected), "{error:?}");
+            let headers = [(name.parse().unwrap(), value.parse().unwrap())]
+                .into_iter()
+                .collect();
+            let response = Response {
+                status,
+                headers,
+                body: body.to_owned(),
+                ..Response::default()
+            };
+            let error =
+                check_status(&"https://shop.example".parse().unwrap(), &response).unwrap_err();
+            assert!(
+                error.kind == kind && error.message.contains(expected),
+                "{error:?}"
+            );
         }
     }
 }

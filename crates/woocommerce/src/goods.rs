@@ -28,7 +28,13 @@ impl Variation {
             Some((key.to_owned(), value))
         };
         let id = variation_id(line)?;
-        Some(Variation { id, choices: list(line, "meta_data").into_iter().filter_map(choice).collect() })
+        Some(Variation {
+            id,
+            choices: list(line, "meta_data")
+                .into_iter()
+                .filter_map(choice)
+                .collect(),
+        })
     }
 
     pub(super) fn variant_id(&self, channel: &str) -> String {
@@ -42,9 +48,9 @@ fn variation_id(line: &Json) -> Option<String> {
 
 /// Whether metadata may be an attribute. WooCommerce stores each under its slug, such as `pa_size`.
 fn is_attribute(entry: &Json) -> bool {
-    entry
-        .text("key")
-        .is_some_and(|key| !key.starts_with('_') && !key.contains(' ') && !key.contains(char::is_uppercase))
+    entry.text("key").is_some_and(|key| {
+        !key.starts_with('_') && !key.contains(' ') && !key.contains(char::is_uppercase)
+    })
 }
 
 /// Whether metadata is an attribute without a value: only the checkout asks for the size of a
@@ -54,22 +60,31 @@ fn is_left_open(line: &Json, entry: &Json) -> bool {
 }
 
 fn display_value(entry: &Json) -> Option<String> {
-    text(entry, "display_value").or_else(|| text(entry, "value")).map(String::from)
+    text(entry, "display_value")
+        .or_else(|| text(entry, "value"))
+        .map(String::from)
 }
 
 /// The customer's options. Keys that begin with '_' are internal.
 pub(super) fn attributes(line: &Json) -> Vec<Value> {
     let attribute = |entry: &Json| {
-        let name = text(entry, "display_key").or_else(|| text(entry, "key")).filter(|name| !name.starts_with('_'))?;
+        let name = text(entry, "display_key")
+            .or_else(|| text(entry, "key"))
+            .filter(|name| !name.starts_with('_'))?;
         let value = display_value(entry).or_else(|| is_left_open(line, entry).then(String::new))?;
         Some(json!({ "name": name, "value": value }))
     };
-    list(line, "meta_data").into_iter().filter_map(attribute).collect()
+    list(line, "meta_data")
+        .into_iter()
+        .filter_map(attribute)
+        .collect()
 }
 
 /// The SKU that the ERP gets.
 pub(super) fn sku(line: &Json, settings: &Settings) -> Option<String> {
-    sku_entry(line, settings).map(|entry| entry.erp_sku).or_else(|| text(line, "sku").map(String::from))
+    sku_entry(line, settings)
+        .map(|entry| entry.erp_sku)
+        .or_else(|| text(line, "sku").map(String::from))
 }
 
 fn sku_entry(line: &Json, settings: &Settings) -> Option<SkuEntry> {
@@ -84,8 +99,15 @@ fn sku_entry(line: &Json, settings: &Settings) -> Option<SkuEntry> {
 /// its parent's, so only the id of a variation that fixes its attributes is certain.
 pub(super) fn ambiguous_lines(order: &Json, settings: &Settings) -> Vec<AmbiguousLine> {
     let ambiguous = |line: &Json| {
-        let Variation { id: variation, choices } = Variation::of(line)?;
-        let SkuEntry { key, erp_sku, is_for_all_variants } = sku_entry(line, settings)?;
+        let Variation {
+            id: variation,
+            choices,
+        } = Variation::of(line)?;
+        let SkuEntry {
+            key,
+            erp_sku,
+            is_for_all_variants,
+        } = sku_entry(line, settings)?;
         let own_key = format!("#{variation}");
         let is_one_variant = choices.is_empty() || is_named_after_its_attributes(line);
         if is_for_all_variants || (is_one_variant && key == own_key) {
@@ -102,17 +124,27 @@ pub(super) fn ambiguous_lines(order: &Json, settings: &Settings) -> Vec<Ambiguou
             text(line, "name").unwrap_or_default(),
             json!({ "allVariants": erp_sku }),
         );
-        Some(AmbiguousLine { line_id: id(line), detail })
+        Some(AmbiguousLine {
+            line_id: id(line),
+            detail,
+        })
     };
-    list(order, "line_items").into_iter().filter_map(ambiguous).collect()
+    list(order, "line_items")
+        .into_iter()
+        .filter_map(ambiguous)
+        .collect()
 }
 
 /// WooCommerce names a variation after the attributes that it fixes: `Tee - Red, S`, but `Tee - Red`
 /// for any size. With three attributes or more, it names none.
 fn is_named_after_its_attributes(line: &Json) -> bool {
-    let attributes = list(line, "meta_data").into_iter().filter(|entry| is_attribute(entry));
+    let attributes = list(line, "meta_data")
+        .into_iter()
+        .filter(|entry| is_attribute(entry));
     let values: Option<Vec<String>> = attributes.map(display_value).collect();
-    values.zip(text(line, "name")).is_some_and(|(values, name)| name.ends_with(&format!(" - {}", values.join(", "))))
+    values
+        .zip(text(line, "name"))
+        .is_some_and(|(values, name)| name.ends_with(&format!(" - {}", values.join(", "))))
 }
 
 #[cfg(test)]
@@ -124,14 +156,21 @@ mod tests {
     }
 
     fn variant_id_of(line_id: u32, key: &str, value: &str) -> String {
-        let line = json!({"id": line_id, "variation_id": 22, "meta_data": [{"key": key, "value": value}]});
-        Variation::of(&parsed(&line)).expect("it is a variation").variant_id("web")
+        let line =
+            json!({"id": line_id, "variation_id": 22, "meta_data": [{"key": key, "value": value}]});
+        Variation::of(&parsed(&line))
+            .expect("it is a variation")
+            .variant_id("web")
     }
 
     #[test]
     fn every_visible_option_tells_variants_apart() {
         for key in ["size", "pa_shoe_size", "shoe_size", "Size", "%d1%86"] {
-            assert_ne!(variant_id_of(1, key, "S"), variant_id_of(1, key, "L"), "{key}");
+            assert_ne!(
+                variant_id_of(1, key, "S"),
+                variant_id_of(1, key, "L"),
+                "{key}"
+            );
         }
         assert_eq!(variant_id_of(1, "_reduced_stock", "1"), "web#22");
     }
@@ -158,9 +197,17 @@ mod tests {
             let options = options.map(|(key, value)| json!({"key": key, "value": value}));
             let line = json!({"name": name, "sku": "TEE", "product_id": 20, "variation_id": 22, "meta_data": options});
             let order = parsed(&json!({"line_items": [line]}));
-            for (target, expected) in [(json!("X"), is_ambiguous), (json!({"allVariants": "X"}), false)] {
-                let settings = Settings::parse(&json!({"skus": {key: target}}).to_string()).expect("they are valid");
-                assert_eq!(!ambiguous_lines(&order, &settings).is_empty(), expected, "{key}={target} {name} {size}");
+            for (target, expected) in [
+                (json!("X"), is_ambiguous),
+                (json!({"allVariants": "X"}), false),
+            ] {
+                let settings = Settings::parse(&json!({"skus": {key: target}}).to_string())
+                    .expect("they are valid");
+                assert_eq!(
+                    !ambiguous_lines(&order, &settings).is_empty(),
+                    expected,
+                    "{key}={target} {name} {size}"
+                );
             }
         }
     }

@@ -6,7 +6,8 @@
 use chrono::NaiveDate;
 use connector::http::Request;
 use connector::shop::{
-    ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot, Topic, Webhook,
+    ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot, Topic,
+    Webhook,
 };
 use connector::stock::Ordered;
 use connector::{Access, Failure};
@@ -51,12 +52,19 @@ impl ShopConnector for WooCommerce {
     }
 
     fn topics(&self) -> &'static [&'static str] {
-        &["order.created", "order.updated", "order.deleted", "order.restored"]
+        &[
+            "order.created",
+            "order.updated",
+            "order.deleted",
+            "order.restored",
+        ]
     }
 
     fn signed_ping(&self, request: Request, secret: &str) -> Request {
         let body = "webhook_id=0";
-        request.header(webhook::SIGNATURE, webhook::sign(secret, body.as_bytes())).body(body.to_owned())
+        request
+            .header(webhook::SIGNATURE, webhook::sign(secret, body.as_bytes()))
+            .body(body.to_owned())
     }
 
     fn first_day(&self, settings: &str) -> Result<Option<NaiveDate>, String> {
@@ -67,7 +75,9 @@ impl ShopConnector for WooCommerce {
         match ((webhook.header)(webhook::SIGNATURE), secret) {
             (None, _) if webhook::is_ping(webhook.body) => Authentication::Ping,
             (None, _) => Authentication::Unsigned,
-            (Some(signature), Some(secret)) if webhook::is_signed(secret, webhook.body, &signature) => {
+            (Some(signature), Some(secret))
+                if webhook::is_signed(secret, webhook.body, &signature) =>
+            {
                 if webhook::is_ping(webhook.body) {
                     Authentication::Ping
                 } else {
@@ -79,7 +89,8 @@ impl ShopConnector for WooCommerce {
     }
 
     fn foreign_sender(&self, webhook: &Webhook<'_>, shop_url: &str) -> Option<String> {
-        (webhook.header)(webhook::SOURCE).filter(|source| webhook::is_another_site(source, shop_url))
+        (webhook.header)(webhook::SOURCE)
+            .filter(|source| webhook::is_another_site(source, shop_url))
     }
 
     fn topic(&self, webhook: &Webhook<'_>) -> String {
@@ -104,19 +115,30 @@ impl ShopConnector for WooCommerce {
     }
 
     fn order_page(&self, shop_url: &str, order_id: &str) -> Option<String> {
-        order_id.parse::<u64>().is_ok().then(|| snapshot::admin_page(shop_url, order_id))
+        order_id
+            .parse::<u64>()
+            .is_ok()
+            .then(|| snapshot::admin_page(shop_url, order_id))
     }
 
     fn ordered(&self, payload: &str, channel: &str, settings: &str) -> Vec<Ordered> {
-        let parsed = snapshot::parse_json(payload).ok().zip(Settings::parse(settings).ok());
-        parsed.map(|(order, settings)| stock::ordered(&order, channel, &settings)).unwrap_or_default()
+        let parsed = snapshot::parse_json(payload)
+            .ok()
+            .zip(Settings::parse(settings).ok());
+        parsed
+            .map(|(order, settings)| stock::ordered(&order, channel, &settings))
+            .unwrap_or_default()
     }
 
     fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError> {
         Ok(Box::new(client::RestClient::new(access)?))
     }
 
-    fn notifier(&self, settings: connector::Settings<'_>, access: &Access) -> Result<Box<dyn ShopGateway>, Failure> {
+    fn notifier(
+        &self,
+        settings: connector::Settings<'_>,
+        access: &Access,
+    ) -> Result<Box<dyn ShopGateway>, Failure> {
         Ok(Box::new(notifier::Notifier::new(settings, access)?))
     }
 }

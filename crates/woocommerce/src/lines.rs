@@ -35,7 +35,11 @@ pub(super) struct Tax {
 
 impl Tax {
     pub(super) fn new(rate: Option<Decimal>, amount: Decimal) -> Tax {
-        Tax { id: None, rate, amount }
+        Tax {
+            id: None,
+            rate,
+            amount,
+        }
     }
 }
 
@@ -45,19 +49,33 @@ pub(super) fn read(shop: &Json, unit: Decimal, settings: &Settings) -> Result<Ve
     for of in lines_in(shop, "line_items")? {
         lines.extend(product(of, unit, settings)?);
     }
-    let others = [("shipping_lines", LineKind::Shipping, "method_title"), ("fee_lines", LineKind::Fee, "name")];
+    let others = [
+        ("shipping_lines", LineKind::Shipping, "method_title"),
+        ("fee_lines", LineKind::Fee, "name"),
+    ];
     for (field, kind, name) in others {
         for of in lines_in(shop, field)? {
             let line = common(of, name);
             let total = number(of, "total").ok_or_else(|| missing_field("total", &line))?;
-            lines.push(Line { kind: if total < Decimal::ZERO { LineKind::Discount } else { kind }, total, ..line });
+            lines.push(Line {
+                kind: if total < Decimal::ZERO {
+                    LineKind::Discount
+                } else {
+                    kind
+                },
+                total,
+                ..line
+            });
         }
     }
     let known: Vec<String> = lines.iter().filter_map(|line| line.id.clone()).collect();
     for line in &mut lines {
-        line.parent.take_if(|parent| !known.contains(parent) || Some(&*parent) == line.id.as_ref());
+        line.parent
+            .take_if(|parent| !known.contains(parent) || Some(&*parent) == line.id.as_ref());
         if !line.kind.may_be_negative() {
-            line.taxes.iter_mut().for_each(|tax| tax.amount = tax.amount.max(Decimal::ZERO));
+            line.taxes
+                .iter_mut()
+                .for_each(|tax| tax.amount = tax.amount.max(Decimal::ZERO));
         }
     }
     name_rates(shop, &mut lines, unit);
@@ -77,17 +95,29 @@ fn lines_in<'a>(shop: &'a Json, field: &str) -> Result<Vec<&'a Json>, String> {
 
 fn missing_field(what: &str, line: &Line) -> String {
     let name = line.name.as_deref().unwrap_or("a line");
-    format!("The shop sent no valid {what} for '{name}'. Correct the line in the shop, and save the order there.")
+    format!(
+        "The shop sent no valid {what} for '{name}'. Correct the line in the shop, and save the order there."
+    )
 }
 
 /// The fields that lines of every kind have.
 fn common(of: &Json, name: &str) -> Line {
     let taxes = list(of, "taxes").into_iter();
-    let taxes = taxes.filter_map(|tax| Some(Tax { id: id(tax), rate: None, amount: number(tax, "total")? }));
+    let taxes = taxes.filter_map(|tax| {
+        Some(Tax {
+            id: id(tax),
+            rate: None,
+            amount: number(tax, "total")?,
+        })
+    });
     let mut taxes: Vec<Tax> = taxes.collect();
     // Some plugins give a line's tax without its rate.
     if taxes.is_empty() {
-        taxes.extend(number(of, "total_tax").filter(|tax| !tax.is_zero()).map(|tax| Tax::new(None, tax)));
+        taxes.extend(
+            number(of, "total_tax")
+                .filter(|tax| !tax.is_zero())
+                .map(|tax| Tax::new(None, tax)),
+        );
     }
     Line {
         id: id(of),
@@ -110,11 +140,21 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
     let quantity = quantity.ok_or_else(|| missing_field("quantity", &line))?;
     let total = number(of, "total").ok_or_else(|| missing_field("total", &line))?;
     // The balance after a deposit is a second order with the same goods.
-    let is_rest = list(of, "meta_data").iter().any(|entry| entry.text("key") == Some("_original_order_id"));
+    let is_rest = list(of, "meta_data")
+        .iter()
+        .any(|entry| entry.text("key") == Some("_original_order_id"));
     // A line with no quantity matters only if it still costs something.
     if quantity.is_zero() || is_rest {
-        let fee = Line { kind: LineKind::Fee, total: total.max(Decimal::ZERO), ..line };
-        return Ok(if total.is_zero() { Vec::new() } else { vec![fee] });
+        let fee = Line {
+            kind: LineKind::Fee,
+            total: total.max(Decimal::ZERO),
+            ..line
+        };
+        return Ok(if total.is_zero() {
+            Vec::new()
+        } else {
+            vec![fee]
+        });
     }
 
     let goods = Line {
@@ -130,39 +170,67 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
     if total >= -unit {
         return Ok(vec![goods]);
     }
-    let lowered = Line { id: None, kind: LineKind::Discount, total, ..common(of, "name") };
-    Ok(vec![Line { taxes: Vec::new(), ..goods }, lowered])
+    let lowered = Line {
+        id: None,
+        kind: LineKind::Discount,
+        total,
+        ..common(of, "name")
+    };
+    Ok(vec![
+        Line {
+            taxes: Vec::new(),
+            ..goods
+        },
+        lowered,
+    ])
 }
 
 /// The parent line in a bundle or composite product, under the names that plugins use.
 fn parent(of: &Json) -> Option<String> {
     let names = ["bundled_by", "composite_parent", "mnm_child_of"];
-    names.into_iter().find_map(|name| id_in(of, name).filter(|id| id != "0"))
+    names
+        .into_iter()
+        .find_map(|name| id_in(of, name).filter(|id| id != "0"))
 }
 
 /// Sets the rate of each tax, in percent. The shop omits a rate or reports 0 after concurrent
 /// checkouts, or when a plugin computes the tax. It is then derived from the amounts.
 fn name_rates(shop: &Json, lines: &mut [Line], unit: Decimal) {
     let listed = list(shop, "tax_lines").into_iter();
-    let listed = listed.filter_map(|rate| Some((id_in(rate, "rate_id")?, number(rate, "rate_percent")?)));
-    let mut rates: BTreeMap<Option<String>, Decimal> = listed.map(|(id, rate)| (Some(id), rate)).collect();
+    let listed =
+        listed.filter_map(|rate| Some((id_in(rate, "rate_id")?, number(rate, "rate_percent")?)));
+    let mut rates: BTreeMap<Option<String>, Decimal> =
+        listed.map(|(id, rate)| (Some(id), rate)).collect();
     let mut amounts: BTreeMap<Option<String>, [Decimal; 3]> = BTreeMap::new();
     for line in &*lines {
-        for tax in line.taxes.iter().filter(|tax| rates.get(&tax.id).is_none_or(Decimal::is_zero)) {
+        for tax in line
+            .taxes
+            .iter()
+            .filter(|tax| rates.get(&tax.id).is_none_or(Decimal::is_zero))
+        {
             let [total, amount, count] = amounts.entry(tax.id.clone()).or_default();
-            (*total, *amount, *count) = (*total + line.total, *amount + tax.amount, *count + Decimal::ONE);
+            (*total, *amount, *count) = (
+                *total + line.total,
+                *amount + tax.amount,
+                *count + Decimal::ONE,
+            );
         }
     }
     rates.extend(
         amounts
             .into_iter()
-            .filter_map(|(id, [total, amount, count])| Some((id, rate_of(total, amount, unit * count)?))),
+            .filter_map(|(id, [total, amount, count])| {
+                Some((id, rate_of(total, amount, unit * count)?))
+            }),
     );
     for line in lines {
         for tax in &mut line.taxes {
             // Taxes without an id need not be of one rate.
-            tax.rate =
-                if tax.id.is_some() { rates.get(&tax.id).copied() } else { rate_of(line.total, tax.amount, unit) };
+            tax.rate = if tax.id.is_some() {
+                rates.get(&tax.id).copied()
+            } else {
+                rate_of(line.total, tax.amount, unit)
+            };
         }
     }
 }
@@ -171,12 +239,22 @@ fn name_rates(shop: &Json, lines: &mut [Line], unit: Decimal) {
 /// amounts.
 pub(super) fn rate_of(total: Decimal, tax: Decimal, slack: Decimal) -> Option<Decimal> {
     let hundred = Decimal::ONE_HUNDRED;
-    let exact = tax.checked_mul(hundred)?.checked_div(total).filter(|rate| *rate >= Decimal::ZERO)?;
+    let exact = tax
+        .checked_mul(hundred)?
+        .checked_div(total)
+        .filter(|rate| *rate >= Decimal::ZERO)?;
     let explains = |rate: &Decimal| {
-        let difference = rate.checked_mul(total).map(|tax_of_it| (tax_of_it / hundred - tax).abs());
-        difference.is_some_and(|difference| difference * Decimal::TWO <= slack * (Decimal::ONE + *rate / hundred))
+        let difference = rate
+            .checked_mul(total)
+            .map(|tax_of_it| (tax_of_it / hundred - tax).abs());
+        difference.is_some_and(|difference| {
+            difference * Decimal::TWO <= slack * (Decimal::ONE + *rate / hundred)
+        })
     };
-    (0..=4).map(|digits| exact.round_dp(digits)).find(explains).filter(|rate| *rate < Decimal::ONE_THOUSAND)
+    (0..=4)
+        .map(|digits| exact.round_dp(digits))
+        .find(explains)
+        .filter(|rate| *rate < Decimal::ONE_THOUSAND)
 }
 
 #[cfg(test)]
@@ -196,7 +274,11 @@ mod tests {
             ("1", "-1", 1, None),
         ] {
             let amount = |text| exact(text).expect("a valid decimal");
-            let found = rate_of(amount(total), amount(tax), amount("0.01") * Decimal::from(lines));
+            let found = rate_of(
+                amount(total),
+                amount(tax),
+                amount("0.01") * Decimal::from(lines),
+            );
             assert_eq!(found, rate.map(amount), "{tax} of {total}");
         }
     }

@@ -65,10 +65,20 @@ impl ShopGateway for Notifier {
         let order = self.get(&path, message.now).await?;
         if is_blank(&order) {
             let detail = "the shop shows the order without its key and its customer".to_owned();
-            return Err(Failure::Unavailable { detail, retry_after: None });
+            return Err(Failure::Unavailable {
+                detail,
+                retry_after: None,
+            });
         }
         if parcel::may_be_completed(&order) {
-            let written = self.request("POST", &path, Some(json!({ "status": "completed" })), message.now).await?;
+            let written = self
+                .request(
+                    "POST",
+                    &path,
+                    Some(json!({ "status": "completed" })),
+                    message.now,
+                )
+                .await?;
             // A plugin may substitute a custom status, which is fine.
             if parcel::may_be_completed(&written.ok_or_else(not_woocommerce)?) {
                 return Err(not_saved());
@@ -82,7 +92,11 @@ impl Notifier {
     pub(super) fn new(settings: Settings<'_>, access: &Access) -> Result<Notifier, Failure> {
         let options: Value = serde_json::from_str(settings.options).unwrap_or_default();
         let (url, (name, key)) = access.of(settings)?;
-        let no_key = || Failure::Misconfigured(format!("{name} is not a WooCommerce API key: set it to ck_…:cs_…"));
+        let no_key = || {
+            Failure::Misconfigured(format!(
+                "{name} is not a WooCommerce API key: set it to ck_…:cs_…"
+            ))
+        };
         Ok(Notifier {
             client: access.client.with_peer(Peer::Shop),
             home: url.as_str().trim_end_matches('/').to_owned(),
@@ -93,13 +107,17 @@ impl Notifier {
     }
 
     /// Returns the base path, and the writes that the shop still needs for this message.
-    async fn missing_writes(&self, message: &ShopOutgoing) -> Result<(String, Vec<Write>), Failure> {
+    async fn missing_writes(
+        &self,
+        message: &ShopOutgoing,
+    ) -> Result<(String, Vec<Write>), Failure> {
         let order_id = order_id(message)?;
         let (shipment, replaced) = match &message.content {
             Some(ShopMessage::Shipped { shipment, .. }) => (shipment, None),
-            Some(ShopMessage::TrackingChanged { shipment, replaced_tracking_number }) => {
-                (shipment, replaced_tracking_number.as_deref())
-            }
+            Some(ShopMessage::TrackingChanged {
+                shipment,
+                replaced_tracking_number,
+            }) => (shipment, replaced_tracking_number.as_deref()),
             // An order that is finished without a new parcel only has to be completed.
             Some(ShopMessage::Fulfilled) => return Ok((api::one(order_id), Vec::new())),
             Some(ShopMessage::Cancelled { fulfilment }) => {
@@ -107,11 +125,19 @@ impl Notifier {
                 let order = self.get(&path, message.now).await?;
                 return Ok((path, cancellation(&order, *fulfilment)?));
             }
-            None => return Err(Failure::Conflict("the stored message cannot be read".to_owned())),
+            None => {
+                return Err(Failure::Conflict(
+                    "the stored message cannot be read".to_owned(),
+                ));
+            }
         };
         for list in ShownIn::fitting(shipment, replaced) {
             let path = list.path(order_id);
-            let Some(listed) = self.request("GET", &path, None, message.now).await.map_err(nothing_changed)? else {
+            let Some(listed) = self
+                .request("GET", &path, None, message.now)
+                .await
+                .map_err(nothing_changed)?
+            else {
                 continue;
             };
             if !matches!(list, ShownIn::Notes) && listed.to_string().len() > MAX_PARCELS {
@@ -120,8 +146,9 @@ impl Notifier {
                 )));
             }
             let listed = listed.get(WRAPPED_LIST).unwrap_or(&listed);
-            let listed =
-                listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is not a list")))?;
+            let listed = listed.as_array().ok_or_else(|| {
+                Failure::NotDelivered(format!("{path} of the shop is not a list"))
+            })?;
             let writes = match list {
                 ShownIn::Fulfillments => Vec::from_iter(parcel::fulfillment(listed, shipment)),
                 ShownIn::Trackings => parcel::trackings(listed, shipment, replaced),
@@ -134,16 +161,29 @@ impl Notifier {
 
     async fn write_missing(&self, message: &ShopOutgoing) -> Result<Receipt, Failure> {
         let (path, writes) = self.missing_writes(message).await?;
-        let receipt = if writes.is_empty() { Receipt::already_there(None) } else { Receipt::created(None) };
+        let receipt = if writes.is_empty() {
+            Receipt::already_there(None)
+        } else {
+            Receipt::created(None)
+        };
         for (method, rest, body) in writes {
-            let written = self.request(method, &format!("{path}{rest}"), body, message.now).await?;
+            let written = self
+                .request(method, &format!("{path}{rest}"), body, message.now)
+                .await?;
             let written = written.ok_or_else(not_woocommerce)?;
-            if message.subject == Subject::Cancellation && written.text("status") != Some("cancelled") {
+            if message.subject == Subject::Cancellation
+                && written.text("status") != Some("cancelled")
+            {
                 return Err(not_saved());
             }
             // Each plugin responds to a DELETE in its own way, and so does a firewall.
             if !is_from_the_shop(&written)
-                && self.missing_writes(message).await?.1.iter().any(|write| write.0 == "DELETE")
+                && self
+                    .missing_writes(message)
+                    .await?
+                    .1
+                    .iter()
+                    .any(|write| write.0 == "DELETE")
             {
                 return Err(Failure::NotDelivered(
                     "the shop returned 200, but still shows the wrong tracking number".to_owned(),
@@ -154,7 +194,10 @@ impl Notifier {
     }
 
     async fn get(&self, path: &str, now: Timestamp) -> Result<Json, Failure> {
-        self.request("GET", path, None, now).await.map_err(nothing_changed)?.ok_or_else(not_woocommerce)
+        self.request("GET", path, None, now)
+            .await
+            .map_err(nothing_changed)?
+            .ok_or_else(not_woocommerce)
     }
 
     /// Returns `None` if the shop has no such route.
@@ -172,35 +215,67 @@ impl Notifier {
             url.query_pairs_mut().append_pair("_method", method);
         }
         let body = body.as_ref().map(Value::to_string);
-        let mut response = self.key.send(&self.client, sent_as, url.clone(), body.clone(), MAX_RESPONSE).await?;
-        if matches!(response.status, 400 | 404) && response.body.contains(api::NO_ORDER) && path != api::ANY {
+        let mut response = self
+            .key
+            .send(
+                &self.client,
+                sent_as,
+                url.clone(),
+                body.clone(),
+                MAX_RESPONSE,
+            )
+            .await?;
+        if matches!(response.status, 400 | 404)
+            && response.body.contains(api::NO_ORDER)
+            && path != api::ANY
+        {
             // A shop whose database is failing says of every order that it does not exist.
             let any_order = Box::pin(self.get(api::ANY, now));
             if any_order.await?.as_array().is_none_or(<[Json]>::is_empty) {
                 let detail = "the shop shows no order at all".to_owned();
-                return Err(Failure::Unavailable { detail, retry_after: None });
+                return Err(Failure::Unavailable {
+                    detail,
+                    retry_after: None,
+                });
             }
             // It may have recovered between the two requests.
-            response = self.key.send(&self.client, sent_as, url, body, MAX_RESPONSE).await?;
+            response = self
+                .key
+                .send(&self.client, sent_as, url, body, MAX_RESPONSE)
+                .await?;
         }
-        let detail =
-            || format!("the shop returned {} '{}'", response.status, shortened(&api::error_message(&response.body)));
+        let detail = || {
+            format!(
+                "the shop returned {} '{}'",
+                response.status,
+                shortened(&api::error_message(&response.body))
+            )
+        };
         match (response.status, api::read(&response.body)) {
-            (200..=299, Some(json)) if method == "DELETE" || is_from_the_shop(&json) => Ok(Some(json)),
+            (200..=299, Some(json)) if method == "DELETE" || is_from_the_shop(&json) => {
+                Ok(Some(json))
+            }
             (404, Some(json)) if json.text("code") == Some("rest_no_route") => Ok(None),
             (300..=399, _) | (404, None) => Err(not_woocommerce()),
-            (401, _) | (403, Some(_)) => {
-                Err(Failure::Unauthorized(format!("{}; the key needs the permission Read/Write", detail())))
-            }
+            (401, _) | (403, Some(_)) => Err(Failure::Unauthorized(format!(
+                "{}; the key needs the permission Read/Write",
+                detail()
+            ))),
             (400..=407 | 409..=428 | 430..=499, Some(json)) if json.text("code").is_some() => {
                 Err(Failure::Rejected(detail()))
             }
-            (503, _) if method != "GET" && response.may_have_reached_upstream() => Err(Failure::Unknown(detail())),
+            (503, _) if method != "GET" && response.may_have_reached_upstream() => {
+                Err(Failure::Unknown(detail()))
+            }
             // A 4xx without a WordPress error code comes from a firewall or a gateway.
             (400..=499 | 503, _) => {
-                let is_meant = |delay: &Duration| (response.status, *delay) != (503, DURING_AN_UPDATE);
+                let is_meant =
+                    |delay: &Duration| (response.status, *delay) != (503, DURING_AN_UPDATE);
                 let retry_after = retry_after(&response.headers, now).filter(is_meant);
-                Err(Failure::Unavailable { detail: detail(), retry_after })
+                Err(Failure::Unavailable {
+                    detail: detail(),
+                    retry_after,
+                })
             }
             _ => Err(Failure::Unknown(detail())),
         }
@@ -212,32 +287,52 @@ fn cancellation(order: &Json, fulfilment: Fulfilment) -> Result<Vec<Write>, Fail
     let rejected = |why: &str| Err(Failure::Rejected(why.to_owned()));
     match order.text("status") {
         Some("cancelled" | "refunded" | "trash") => Ok(Vec::new()),
-        Some("completed") => rejected("the shop has completed the order; cancel or refund it there"),
+        Some("completed") => {
+            rejected("the shop has completed the order; cancel or refund it there")
+        }
         _ if fulfilment != Fulfilment::Open => {
             rejected("part of the order has already shipped; refund the rest in the shop")
         }
-        _ => Ok(vec![("POST", String::new(), Some(json!({ "status": "cancelled" })))]),
+        _ => Ok(vec![(
+            "POST",
+            String::new(),
+            Some(json!({ "status": "cancelled" })),
+        )]),
     }
 }
 
 /// Whether this is a list or a record. A firewall may respond 200 with JSON of its own.
 fn is_from_the_shop(json: &Json) -> bool {
     json.as_array().is_some()
-        || ["id", "tracking_id", WRAPPED_LIST, WRAPPED_RECORD].iter().any(|name| json.get(name).is_some())
+        || ["id", "tracking_id", WRAPPED_LIST, WRAPPED_RECORD]
+            .iter()
+            .any(|name| json.get(name).is_some())
 }
 
 /// The id becomes part of a path, and any client may have chosen it.
 fn order_id(message: &ShopOutgoing) -> Result<&str, Failure> {
-    let id = message.external_order_id.as_deref().filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
-    id.ok_or_else(|| Failure::Rejected("the externalOrderId of the order is not a WooCommerce order id".to_owned()))
+    let id = message
+        .external_order_id
+        .as_deref()
+        .filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
+    id.ok_or_else(|| {
+        Failure::Rejected(
+            "the externalOrderId of the order is not a WooCommerce order id".to_owned(),
+        )
+    })
 }
 
 /// A shop with a read-only database responds 200 with the old status. It may have mailed the
 /// customer all the same, so the outcome is unknown.
 fn not_saved() -> Failure {
-    Failure::Unknown("the shop returned 200, but has not saved the new status of the order".to_owned())
+    Failure::Unknown(
+        "the shop returned 200, but has not saved the new status of the order".to_owned(),
+    )
 }
 
 fn not_woocommerce() -> Failure {
-    Failure::Unreachable("no WooCommerce found at this URL: run 'shop notify' with the shop's current --url".to_owned())
+    Failure::Unreachable(
+        "no WooCommerce found at this URL: run 'shop notify' with the shop's current --url"
+            .to_owned(),
+    )
 }

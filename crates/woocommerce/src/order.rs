@@ -24,7 +24,10 @@ const BLANK: &str = "The shop sent the order without its key and its customer, a
 #[must_use]
 pub fn is_blank(order: &Json) -> bool {
     let billing = order.get("billing").unwrap_or(&Json::Null);
-    order.text("order_key") == Some("") && ["last_name", "email"].into_iter().all(|name| text(billing, name).is_none())
+    order.text("order_key") == Some("")
+        && ["last_name", "email"]
+            .into_iter()
+            .all(|name| text(billing, name).is_none())
 }
 
 /// The body of `orders.create`. The error is a message for the operator.
@@ -32,7 +35,10 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
     let totals = Totals::read(shop)?;
     let mut lines = lines::read(shop, totals.currency.minor_unit(), settings)?;
     if lines.is_empty() {
-        return Err("The order has no lines in the shop. Add what was bought, and save the order there.".to_owned());
+        return Err(
+            "The order has no lines in the shop. Add what was bought, and save the order there."
+                .to_owned(),
+        );
     }
     lines.extend(totals.difference(shop, &lines));
     let customer = id_in(shop, "customer_id").filter(|id| id != "0");
@@ -41,8 +47,10 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         return Err(BLANK.to_owned());
     }
     let shipping = shop.get("shipping").unwrap_or(&Json::Null);
-    let pickup_point =
-        [shop].into_iter().chain(list(shop, "shipping_lines")).find_map(|of| number(of, &[], PICKUP_POINT));
+    let pickup_point = [shop]
+        .into_iter()
+        .chain(list(shop, "shipping_lines"))
+        .find_map(|of| number(of, &[], PICKUP_POINT));
     let number = |given, known| number(shop, given, known);
     let business = filled(json!({
         "name": text(billing, "company"),
@@ -75,10 +83,22 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         "note": text(shop, "customer_note"),
     });
     let extra = [
-        ("buyerOrderNumber", number(&settings.buyer_order_number, BUYER_NUMBER)),
-        ("shippingPhone", text(shipping, "phone").filter(|phone| Some(phone) != text(billing, "phone").as_ref())),
+        (
+            "buyerOrderNumber",
+            number(&settings.buyer_order_number, BUYER_NUMBER),
+        ),
+        (
+            "shippingPhone",
+            text(shipping, "phone").filter(|phone| Some(phone) != text(billing, "phone").as_ref()),
+        ),
     ];
-    fit(&mut body, extra.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.into()))).collect());
+    fit(
+        &mut body,
+        extra
+            .into_iter()
+            .filter_map(|(name, text)| Some((name.to_owned(), text?.into())))
+            .collect(),
+    );
     Ok(body)
 }
 
@@ -89,7 +109,10 @@ fn language(shop: &Json) -> Option<Cow<'_, str>> {
 
 fn payment(shop: &Json, settings: &Settings) -> Value {
     let method = text(shop, "payment_method");
-    let is_listed = settings.hold_until_paid.iter().any(|listed| method.as_deref() == Some(listed.as_str()));
+    let is_listed = settings
+        .hold_until_paid
+        .iter()
+        .any(|listed| method.as_deref() == Some(listed.as_str()));
     let mut payment = json!({ "method": method });
     if is_listed && text(shop, "date_paid_gmt").is_none() {
         payment["holdUntilPaid"] = true.into();
@@ -137,10 +160,19 @@ fn address(of: &Json, lines: &[String], pickup_point: Option<&str>) -> Value {
 }
 
 /// The keys of company numbers in plugins and checkout fields, after [`bare`].
-const REGISTRATION_NUMBER: &[&str] = &["ic", "ico", "company_wi_id", "company_id", "company_number"];
+const REGISTRATION_NUMBER: &[&str] =
+    &["ic", "ico", "company_wi_id", "company_id", "company_number"];
 const TAX_NUMBER: &[&str] = &["dic", "company_wi_tax", "tax_id", "tax_number"];
-const VAT_NUMBER: &[&str] =
-    &["ic_dph", "icdph", "dic_dph", "company_wi_vat", "vat", "vat_id", "vat_number", "eu_vat_number"];
+const VAT_NUMBER: &[&str] = &[
+    "ic_dph",
+    "icdph",
+    "dic_dph",
+    "company_wi_vat",
+    "vat",
+    "vat_id",
+    "vat_number",
+    "eu_vat_number",
+];
 
 /// The keys of the carrier's id of a pickup point.
 const PICKUP_POINT: &[&str] = &[
@@ -153,27 +185,42 @@ const PICKUP_POINT: &[&str] = &[
     "delivery_point_id",
 ];
 /// The keys of the buyer's own order number.
-const BUYER_NUMBER: &[&str] = &["po_number", "purchase_order_number", "customer_order_number", "order_reference"];
+const BUYER_NUMBER: &[&str] = &[
+    "po_number",
+    "purchase_order_number",
+    "customer_order_number",
+    "order_reference",
+];
 
 /// A value in `meta_data`: under a configured key, or else under a known one.
 fn number<'a>(shop: &'a Json, given: &[String], known: &[&str]) -> Option<Cow<'a, str>> {
     let found = |is_wanted: &dyn Fn(&str) -> bool| {
-        let mut wanted = list(shop, "meta_data").into_iter().filter(|entry| entry.text("key").is_some_and(is_wanted));
+        let mut wanted = list(shop, "meta_data")
+            .into_iter()
+            .filter(|entry| entry.text("key").is_some_and(is_wanted));
         wanted.find_map(|entry| text(entry, "value"))
     };
-    found(&|key| given.iter().any(|given| given == key)).or_else(|| found(&|key| known.contains(&bare(key).as_str())))
+    found(&|key| given.iter().any(|given| given == key))
+        .or_else(|| found(&|key| known.contains(&bare(key).as_str())))
 }
 
 /// `vat_number` for `_billing_vat_number`, and for `_wc_billing/a-plugin/vat-number`.
 fn bare(key: &str) -> String {
-    let name = key.rsplit('/').next().unwrap_or(key).replace('-', "_").to_ascii_lowercase();
+    let name = key
+        .rsplit('/')
+        .next()
+        .unwrap_or(key)
+        .replace('-', "_")
+        .to_ascii_lowercase();
     let name = name.trim_start_matches('_');
     name.strip_prefix("billing_").unwrap_or(name).to_owned()
 }
 
 /// Replaces an object whose fields are all null with null.
 fn filled(object: Value) -> Value {
-    let has_value = object.as_object().is_some_and(|fields| fields.values().any(|value| !value.is_null()));
+    let has_value = object
+        .as_object()
+        .is_some_and(|fields| fields.values().any(|value| !value.is_null()));
     if has_value { object } else { Value::Null }
 }
 
@@ -197,7 +244,8 @@ fn cut(value: &mut Value, kind: &Kind, place: &str, whole: &mut Map<String, Valu
     match (kind, &mut *value) {
         // A text that must not be empty is an id, and ids are never truncated.
         (Kind::Text { min, max }, Value::String(text))
-            if (*min == 0 || place.rsplit('.').next() == Some("name")) && text.chars().nth(*max).is_some() =>
+            if (*min == 0 || place.rsplit('.').next() == Some("name"))
+                && text.chars().nth(*max).is_some() =>
         {
             let used: usize = whole.values().filter_map(Value::as_str).map(str::len).sum();
             let kept = text.floor_char_boundary(MAX_WHOLE.saturating_sub(used));
@@ -210,7 +258,12 @@ fn cut(value: &mut Value, kind: &Kind, place: &str, whole: &mut Map<String, Valu
         (Kind::Object(object), Value::Object(_)) => {
             for field in object.fields {
                 if let Some(value) = value.get_mut(field.name) {
-                    cut(value, &field.kind, &format!("{place}.{}", field.name), whole);
+                    cut(
+                        value,
+                        &field.kind,
+                        &format!("{place}.{}", field.name),
+                        whole,
+                    );
                 }
             }
         }

@@ -29,8 +29,15 @@ impl ShownIn {
     /// The lists that can hold this shipment or the tracking number that it `replaced`, best first.
     pub fn fitting(shipment: &Shipment, replaced: Option<&str>) -> impl Iterator<Item = ShownIn> {
         let fulfillments = (!shipment.items.is_empty()).then_some(ShownIn::Fulfillments);
-        let trackings = shipment.tracking_number.as_deref().or(replaced).is_some().then_some(ShownIn::Trackings);
-        [fulfillments, trackings, Some(ShownIn::Notes)].into_iter().flatten()
+        let trackings = shipment
+            .tracking_number
+            .as_deref()
+            .or(replaced)
+            .is_some()
+            .then_some(ShownIn::Trackings);
+        [fulfillments, trackings, Some(ShownIn::Notes)]
+            .into_iter()
+            .flatten()
     }
 
     /// The path of this list for an order.
@@ -38,7 +45,9 @@ impl ShownIn {
     pub fn path(self, order_id: &str) -> String {
         match self {
             ShownIn::Fulfillments => format!("{}/fulfillments", api::one(order_id)),
-            ShownIn::Trackings => format!("/wp-json/wc-shipment-tracking/v3/orders/{order_id}/shipment-trackings"),
+            ShownIn::Trackings => {
+                format!("/wp-json/wc-shipment-tracking/v3/orders/{order_id}/shipment-trackings")
+            }
             ShownIn::Notes => api::notes(order_id),
         }
     }
@@ -55,18 +64,34 @@ pub fn fulfillment(listed: &[Json], shipment: &Shipment) -> Option<Write> {
         ("_tracking_url", shipment.tracking_url.as_deref()),
     ];
     let has = |fulfillment: &Json, (key, value): (&str, Option<&str>)| {
-        let entry = list(fulfillment, "meta_data").into_iter().find(|entry| entry.text("key") == Some(key));
-        is_same(&entry.and_then(|entry| id_in(entry, "value")).unwrap_or_default(), value.unwrap_or_default())
+        let entry = list(fulfillment, "meta_data")
+            .into_iter()
+            .find(|entry| entry.text("key") == Some(key));
+        is_same(
+            &entry
+                .and_then(|entry| id_in(entry, "value"))
+                .unwrap_or_default(),
+            value.unwrap_or_default(),
+        )
     };
     let entry = |key: &str, value: Value| json!({ "id": 0, "key": key, "value": value });
-    let mut entries = Vec::from(wanted.map(|(key, value)| entry(key, value.unwrap_or_default().into())));
+    let mut entries =
+        Vec::from(wanted.map(|(key, value)| entry(key, value.unwrap_or_default().into())));
     let place = match listed.iter().find(|known| has(known, (NAME, name))) {
         Some(known) if wanted.into_iter().all(|wanted| has(known, wanted)) => return None,
         Some(known) => {
             // The shop deletes each entry that a change leaves out.
-            let is_other = |entry: &&Json| wanted.iter().all(|(key, _)| entry.text("key") != Some(*key));
-            entries
-                .extend(list(known, "meta_data").into_iter().filter(is_other).map(|entry| as_json(&entry.to_string())));
+            let is_other = |entry: &&Json| {
+                wanted
+                    .iter()
+                    .all(|(key, _)| entry.text("key") != Some(*key))
+            };
+            entries.extend(
+                list(known, "meta_data")
+                    .into_iter()
+                    .filter(is_other)
+                    .map(|entry| as_json(&entry.to_string())),
+            );
             format!("/{}", id(known).unwrap_or_default())
         }
         None => {
@@ -86,16 +111,23 @@ pub fn fulfillment(listed: &[Json], shipment: &Shipment) -> Option<Write> {
 pub fn trackings(listed: &[Json], shipment: &Shipment, replaced: Option<&str>) -> Vec<Write> {
     let find = |number: Option<&str>| {
         let number = number?;
-        listed.iter().find(|known| id_in(known, "tracking_number").is_some_and(|known| is_same(&known, number)))
+        listed.iter().find(|known| {
+            id_in(known, "tracking_number").is_some_and(|known| is_same(&known, number))
+        })
     };
     let known = find(shipment.tracking_number.as_deref());
     let mut writes = Vec::new();
     if let Some(wrong) = find(replaced).filter(|wrong| Some(*wrong) != known) {
-        writes.push(("DELETE", format!("/{}", id_in(wrong, "tracking_id").unwrap_or_default()), None));
+        writes.push((
+            "DELETE",
+            format!("/{}", id_in(wrong, "tracking_id").unwrap_or_default()),
+            None,
+        ));
     }
     if known.is_none() && shipment.tracking_number.is_some() {
         let carrier = shipment.carrier.as_deref().unwrap_or_default();
-        let mut body = json!({ "tracking_provider": carrier, "tracking_number": shipment.tracking_number });
+        let mut body =
+            json!({ "tracking_provider": carrier, "tracking_number": shipment.tracking_number });
         if let Some(at) = &shipment.shipped_at {
             body["date_shipped"] = at.date().to_string().into();
         }
@@ -112,10 +144,20 @@ pub fn trackings(listed: &[Json], shipment: &Shipment, replaced: Option<&str>) -
 /// later tracking number is a new note.
 #[must_use]
 pub fn note(listed: &[Json], shipment: &Shipment, heading: &str) -> Option<Write> {
-    let tracking = [&shipment.carrier, &shipment.tracking_number, &shipment.tracking_url].into_iter().flatten();
-    let content =
-        tracking.fold(format!("{heading}: {}", shipment.external_shipment_id), |content, more| content + ", " + more);
-    let is_there = listed.iter().any(|known| text(known, "note").is_some_and(|known| is_same(&known, &content)));
+    let tracking = [
+        &shipment.carrier,
+        &shipment.tracking_number,
+        &shipment.tracking_url,
+    ]
+    .into_iter()
+    .flatten();
+    let content = tracking.fold(
+        format!("{heading}: {}", shipment.external_shipment_id),
+        |content, more| content + ", " + more,
+    );
+    let is_there = listed
+        .iter()
+        .any(|known| text(known, "note").is_some_and(|known| is_same(&known, &content)));
     let body = json!({ "note": html_escape::encode_text(&content), "customer_note": true });
     (!is_there).then(|| ("POST", String::new(), Some(body)))
 }
@@ -130,7 +172,10 @@ pub fn may_be_completed(order: &Json) -> bool {
 /// WordPress drops backslashes and spaces from what it stores.
 fn is_same(stored: &str, sent: &str) -> bool {
     let is_kept = |letter: &char| *letter != '\\' && !letter.is_whitespace();
-    stored.chars().filter(is_kept).eq(sent.chars().filter(is_kept))
+    stored
+        .chars()
+        .filter(is_kept)
+        .eq(sent.chars().filter(is_kept))
 }
 
 /// Parses a text as JSON, such as a number, or else keeps it as a string.

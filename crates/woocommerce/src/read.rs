@@ -32,11 +32,14 @@ pub(super) fn text<'a>(of: &'a Json, name: &str) -> Option<Cow<'a, str>> {
 
 /// A text without its markup: `Salt & Pepper` for `Salt &amp; <b>Pepper</b>`.
 fn plain(text: &str) -> Cow<'_, str> {
-    static TAG: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"</?[A-Za-z][^<>]*>").expect("the pattern is valid"));
+    static TAG: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"</?[A-Za-z][^<>]*>").expect("the pattern is valid"));
     if !text.contains(['<', '&']) {
         return text.into();
     }
-    html_escape::decode_html_entities(&TAG.replace_all(text, "")).into_owned().into()
+    html_escape::decode_html_entities(&TAG.replace_all(text, ""))
+        .into_owned()
+        .into()
 }
 
 /// The elements of a list. PHP turns a filtered list into an object with numeric keys.
@@ -59,7 +62,9 @@ pub(super) fn number(of: &Json, name: &str) -> Option<Decimal> {
         Json::Text(text) => exact(text.trim()),
         _ => None,
     };
-    number.filter(|number| number.abs() < TOO_LARGE).map(|number| number.round_dp(6).normalize())
+    number
+        .filter(|number| number.abs() < TOO_LARGE)
+        .map(|number| number.round_dp(6).normalize())
 }
 
 /// The id of an order, a line, a tax or a refund.
@@ -80,7 +85,9 @@ pub(super) fn id_in(of: &Json, name: &str) -> Option<String> {
 /// A timestamp. The shop writes UTC without an offset.
 pub(super) fn instant(of: &Json, name: &str) -> Option<Timestamp> {
     // A signed year may be outside PostgreSQL's range.
-    let text = of.text(name).filter(|text| text.starts_with(|first: char| first.is_ascii_digit()))?;
+    let text = of
+        .text(name)
+        .filter(|text| text.starts_with(|first: char| first.is_ascii_digit()))?;
     time::from_rfc3339(&format!("{text}Z"))
 }
 
@@ -100,11 +107,26 @@ mod tests {
             br#"{"a":"Salt &amp; <b>Pepper</b> &lt;3","b":42,"c":"","d":false,"e":[],"f":["x"],"g":"2.5","h":2.5,"i":"AVATAX","j":"I <3 & you"}"#,
         );
         let of = of.expect("it is JSON");
-        let texts = ["a", "b", "c", "d", "e", "f", "j", "none"].map(|name| text(&of, name).map(Cow::into_owned));
-        let expected =
-            [Some("Salt & Pepper <3"), Some("42"), None, None, None, Some(r#"["x"]"#), Some("I <3 & you"), None];
+        let texts = ["a", "b", "c", "d", "e", "f", "j", "none"]
+            .map(|name| text(&of, name).map(Cow::into_owned));
+        let expected = [
+            Some("Salt & Pepper <3"),
+            Some("42"),
+            None,
+            None,
+            None,
+            Some(r#"["x"]"#),
+            Some("I <3 & you"),
+            None,
+        ];
         assert_eq!(texts, expected.map(|text| text.map(str::to_owned)));
-        assert_eq!((number(&of, "g"), number(&of, "a")), (number(&of, "h"), None));
-        assert_eq!((id_in(&of, "i"), id_in(&of, "b")), (Some("AVATAX".to_owned()), Some("42".to_owned())));
+        assert_eq!(
+            (number(&of, "g"), number(&of, "a")),
+            (number(&of, "h"), None)
+        );
+        assert_eq!(
+            (id_in(&of, "i"), id_in(&of, "b")),
+            (Some("AVATAX".to_owned()), Some("42".to_owned()))
+        );
     }
 }

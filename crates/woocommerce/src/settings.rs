@@ -7,10 +7,23 @@ use connector::shop::Stage;
 use serde::Deserialize;
 
 /// Statuses before a purchase. The last two belong to the unpaid balance after a deposit.
-const OPEN: [&str; 6] = ["checkout-draft", "auto-draft", "draft", "pending", "pending-deposit", "scheduled-payment"];
+const OPEN: [&str; 6] = [
+    "checkout-draft",
+    "auto-draft",
+    "draft",
+    "pending",
+    "pending-deposit",
+    "scheduled-payment",
+];
 
 /// The default of `bought`. The last two belong to an order whose deposit is paid.
-const PURCHASED: [&str; 5] = ["processing", "on-hold", "completed", "partial-payment", "partially-paid"];
+const PURCHASED: [&str; 5] = [
+    "processing",
+    "on-hold",
+    "completed",
+    "partial-payment",
+    "partially-paid",
+];
 
 /// What differs between shops. `docs/guides/woocommerce.md` describes each field.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -59,9 +72,19 @@ impl Settings {
         product_id: Option<&str>,
     ) -> Option<SkuEntry> {
         let key_of = |id: &str| format!("#{id}");
-        let keys = [variation_id.map(key_of), sku.map(str::to_owned), product_id.map(key_of)];
-        let (key, target) = keys.iter().flatten().find_map(|key| self.skus.get_key_value(key))?;
-        let (Target::One(erp_sku) | Target::All { all_variants: erp_sku }) = target;
+        let keys = [
+            variation_id.map(key_of),
+            sku.map(str::to_owned),
+            product_id.map(key_of),
+        ];
+        let (key, target) = keys
+            .iter()
+            .flatten()
+            .find_map(|key| self.skus.get_key_value(key))?;
+        let (Target::One(erp_sku)
+        | Target::All {
+            all_variants: erp_sku,
+        }) = target;
         Some(SkuEntry {
             key: key.clone(),
             erp_sku: erp_sku.clone(),

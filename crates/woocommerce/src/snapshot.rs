@@ -34,17 +34,25 @@ pub(super) fn parse_json(payload: &str) -> Result<Json, json::Malformed> {
 }
 
 pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result<Snapshot, String> {
-    let body = parse_json(payload).map_err(|error| format!("The shop sent invalid JSON: {error}"))?;
+    let body =
+        parse_json(payload).map_err(|error| format!("The shop sent invalid JSON: {error}"))?;
     let order_id = check_limits(&body)?;
     let Some(status) = text(&body, "status") else {
         // The webhook of a deletion has nothing but the id.
-        return Ok(Snapshot { deleted: true, ..Snapshot::default() });
+        return Ok(Snapshot {
+            deleted: true,
+            ..Snapshot::default()
+        });
     };
     let deleted = status == "trash";
     let totals = Totals::read(&body).ok();
     let refunds: Vec<&Json> = list(&body, "refunds").into_iter().rev().collect();
     let snapshot = Snapshot {
-        stage: if deleted { stage_before_trash(&body, settings) } else { settings.stage_of(&status) },
+        stage: if deleted {
+            stage_before_trash(&body, settings)
+        } else {
+            settings.stage_of(&status)
+        },
         status: shortened(&status),
         deleted,
         incomplete: order::is_blank(&body),
@@ -62,10 +70,18 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
             billing: street::standard_lines(&body, Role::Billing),
             shipping: street::standard_lines(&body, Role::Shipping),
         },
-        total: totals.as_ref().map(|totals| (totals.gross, totals.currency)),
+        total: totals
+            .as_ref()
+            .map(|totals| (totals.gross, totals.currency)),
         payment: payment(&body, &order_id),
-        refund_ids: refunds.iter().map(|refund| id(refund).unwrap_or_default()).collect(),
-        refunds: refunds.iter().map(|listed| refund::parse(listed, totals.as_ref()?.currency)).collect(),
+        refund_ids: refunds
+            .iter()
+            .map(|refund| id(refund).unwrap_or_default())
+            .collect(),
+        refunds: refunds
+            .iter()
+            .map(|listed| refund::parse(listed, totals.as_ref()?.currency))
+            .collect(),
         summary: summary(&body, &order_id, totals.as_ref()),
     };
     Ok(match marketplace_parent(&body) {
@@ -76,8 +92,12 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
 
 /// WooCommerce marks the order. Other erasers leave only WordPress's placeholder for an address.
 fn is_anonymized(body: &Json) -> bool {
-    let is_mark = |entry: &Json| entry.text("key") == Some("_anonymized") && entry.text("value") == Some("yes");
-    let email = body.get("billing").and_then(|billing| billing.text("email"));
+    let is_mark = |entry: &Json| {
+        entry.text("key") == Some("_anonymized") && entry.text("value") == Some("yes")
+    };
+    let email = body
+        .get("billing")
+        .and_then(|billing| billing.text("email"));
     list(body, "meta_data").into_iter().any(is_mark) || email == Some("deleted@site.invalid")
 }
 
@@ -86,8 +106,14 @@ fn is_anonymized(body: &Json) -> bool {
 fn marketplace_parent(body: &Json) -> Option<String> {
     let parent = id_in(body, "parent_id").filter(|id| id != "0")?;
     let created_via = body.text("created_via").unwrap_or_default();
-    let names_a_vendor = |entry: &Json| entry.text("key").is_some_and(|key| key.ends_with("vendor_id"));
-    let is_of_vendor = MARKETPLACES.iter().any(|plugin| created_via.starts_with(plugin))
+    let names_a_vendor = |entry: &Json| {
+        entry
+            .text("key")
+            .is_some_and(|key| key.ends_with("vendor_id"))
+    };
+    let is_of_vendor = MARKETPLACES
+        .iter()
+        .any(|plugin| created_via.starts_with(plugin))
         || list(body, "meta_data").into_iter().any(names_a_vendor);
     is_of_vendor.then_some(parent)
 }
@@ -95,14 +121,24 @@ fn marketplace_parent(body: &Json) -> Option<String> {
 /// The parent order has the same goods and money, so a sub-order is never imported. If a vendor
 /// cancels or refunds a paid one, the parent does not show that, so it becomes an issue.
 fn as_sub_order(snapshot: Snapshot, parent: &str) -> Snapshot {
-    let is_reversed = matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) || !snapshot.refund_ids.is_empty();
+    let is_reversed = matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded)
+        || !snapshot.refund_ids.is_empty();
     let needs_attention = is_reversed && snapshot.payment.is_some() && !snapshot.deleted;
     let message = format!(
         "This is a vendor's part of order {parent}, and was cancelled or refunded. Only order {parent} is sent to the \
          ERP: make sure that it has the same change, then close this issue."
     );
-    let stage = if needs_attention { Stage::Purchased } else { Stage::Open };
-    Snapshot { stage, stock_deducted: false, order: Err(message), ..snapshot }
+    let stage = if needs_attention {
+        Stage::Purchased
+    } else {
+        Stage::Open
+    };
+    Snapshot {
+        stage,
+        stock_deducted: false,
+        order: Err(message),
+        ..snapshot
+    }
 }
 
 /// Returns the order's id, unless the payload is an error or too large to process.
@@ -118,30 +154,55 @@ fn check_limits(body: &Json) -> Result<String, String> {
         ));
     };
     if body.get(api::TOO_LARGE).is_some() {
-        return Err("The order is larger than one megabyte. If it is to be delivered, enter it by hand.".to_owned());
+        return Err(
+            "The order is larger than one megabyte. If it is to be delivered, enter it by hand."
+                .to_owned(),
+        );
     }
-    let lists = ["line_items", "fee_lines", "shipping_lines", "coupon_lines", "refunds"];
-    match lists.into_iter().find(|name| list(body, name).len() > MAX_ENTRIES) {
-        Some(name) => Err(format!("The order has more than {MAX_ENTRIES} entries in '{name}'. Enter it by hand.")),
+    let lists = [
+        "line_items",
+        "fee_lines",
+        "shipping_lines",
+        "coupon_lines",
+        "refunds",
+    ];
+    match lists
+        .into_iter()
+        .find(|name| list(body, name).len() > MAX_ENTRIES)
+    {
+        Some(name) => Err(format!(
+            "The order has more than {MAX_ENTRIES} entries in '{name}'. Enter it by hand."
+        )),
         None => Ok(order_id),
     }
 }
 
 fn stage_before_trash(body: &Json, settings: &Settings) -> Stage {
     let entries = list(body, "meta_data").into_iter();
-    let entries: Vec<&Json> = entries.filter(|entry| entry.text("key") == Some("_wp_trash_meta_status")).collect();
+    let entries: Vec<&Json> = entries
+        .filter(|entry| entry.text("key") == Some("_wp_trash_meta_status"))
+        .collect();
     // An entry outlives a restore, and nothing tells which of several is the latest.
-    let [entry] = entries[..] else { return Stage::Unknown };
-    entry.text("value").map_or(Stage::Unknown, |status| settings.stage_of(status.trim_start_matches("wc-")))
+    let [entry] = entries[..] else {
+        return Stage::Unknown;
+    };
+    entry.text("value").map_or(Stage::Unknown, |status| {
+        settings.stage_of(status.trim_start_matches("wc-"))
+    })
 }
 
 fn to_order(body: &Json, channel: &str, settings: &Settings) -> Result<Order, String> {
     let mapped = order::body(body, channel, settings)?.to_string();
     let mapped = json::parse(mapped.as_bytes()).map_err(|error| error.to_string())?;
     Order::parse(&mapped).map_err(|violations| {
-        let describe = |violation: &Violation| format!("{}: {}", field_name(&violation.pointer), violation.message);
+        let describe = |violation: &Violation| {
+            format!("{}: {}", field_name(&violation.pointer), violation.message)
+        };
         let violations: Vec<String> = violations.iter().map(describe).collect();
-        format!("The order is invalid: {} Correct it in the shop and save it.", violations.join(" "))
+        format!(
+            "The order is invalid: {} Correct it in the shop and save it.",
+            violations.join(" ")
+        )
     })
 }
 
@@ -163,7 +224,8 @@ fn payment(body: &Json, order_id: &str) -> Option<ShopPayment> {
     let method = text(body, "payment_method").unwrap_or("other".into());
     let transaction = text(body, "transaction_id");
     // A plugin's cash on delivery has no transaction, and counts as paid on completion.
-    let paid_on_completion = transaction.is_none() && text(body, "date_paid_gmt") == text(body, "date_completed_gmt");
+    let paid_on_completion =
+        transaction.is_none() && text(body, "date_paid_gmt") == text(body, "date_completed_gmt");
     Some(ShopPayment {
         paid_at,
         deferred: DEFERRED_METHODS.contains(&method.as_ref()) || paid_on_completion,
@@ -174,14 +236,22 @@ fn payment(body: &Json, order_id: &str) -> Option<ShopPayment> {
 
 fn summary(body: &Json, order_id: &str, totals: Option<&Totals>) -> Summary {
     let billing = body.get("billing").unwrap_or(&Json::Null);
-    let names: Vec<_> = ["first_name", "last_name"].into_iter().filter_map(|name| text(billing, name)).collect();
+    let names: Vec<_> = ["first_name", "last_name"]
+        .into_iter()
+        .filter_map(|name| text(billing, name))
+        .collect();
     let customer = if names.is_empty() {
         text(billing, "company").or_else(|| text(billing, "email"))
     } else {
         Some(names.join(" ").into())
     };
-    let links = body.get("_links").map(|links| list(links, "self")).unwrap_or_default();
-    let home = links.first().and_then(|link| link.text("href")?.split_once("/wp-json/"));
+    let links = body
+        .get("_links")
+        .map(|links| list(links, "self"))
+        .unwrap_or_default();
+    let home = links
+        .first()
+        .and_then(|link| link.text("href")?.split_once("/wp-json/"));
     Summary {
         number: text(body, "number").map(|number| shortened(&number)),
         customer: customer.map(|name| shortened(&name)),
@@ -192,7 +262,10 @@ fn summary(body: &Json, order_id: &str, totals: Option<&Totals>) -> Summary {
 
 /// An order's page in the admin. With the newer order tables, WooCommerce redirects from there.
 pub(super) fn admin_page(home: &str, order_id: &str) -> String {
-    format!("{}/wp-admin/post.php?post={order_id}&action=edit", home.trim_end_matches('/'))
+    format!(
+        "{}/wp-admin/post.php?post={order_id}&action=edit",
+        home.trim_end_matches('/')
+    )
 }
 
 #[cfg(test)]
@@ -201,9 +274,12 @@ mod tests {
 
     #[test]
     fn an_error_instead_of_an_order_names_its_cause() {
-        for (code, cause) in [("rest_no_route", "synchronously"), ("woocommerce_rest_cannot_view", "no longer exists")]
-        {
-            let payload = format!(r#"{{"code":"{code}","message":"Sorry.","data":{{"status":404}}}}"#);
+        for (code, cause) in [
+            ("rest_no_route", "synchronously"),
+            ("woocommerce_rest_cannot_view", "no longer exists"),
+        ] {
+            let payload =
+                format!(r#"{{"code":"{code}","message":"Sorry.","data":{{"status":404}}}}"#);
             let error = parse(&payload, "web", &Settings::default()).unwrap_err();
             assert!(error.contains(cause), "{error}");
         }

@@ -21,7 +21,9 @@ pub(super) const ALL_VARIATIONS: &str = "/wp-json/wc/v3/variations";
 
 /// The path of the products, or of the variations of one.
 pub(super) fn collection(parent: Option<i64>) -> String {
-    let variations = parent.map(|id| format!("/{id}/variations")).unwrap_or_default();
+    let variations = parent
+        .map(|id| format!("/{id}/variations"))
+        .unwrap_or_default();
     format!("/wp-json/wc/v3/products{variations}")
 }
 
@@ -31,7 +33,9 @@ pub(super) fn collection(parent: Option<i64>) -> String {
 pub(super) fn listing(collection: &str, selection: &str) -> String {
     let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,attributes,lang";
     let nonce = api::nonce();
-    format!("{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}")
+    format!(
+        "{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}"
+    )
 }
 
 /// A product or a variation as the shop lists it.
@@ -47,25 +51,42 @@ pub(super) struct Listed {
 
 /// Parses a listing. `None` if it or any of its entries is unreadable.
 pub(super) fn parse(body: &str, settings: &Settings) -> Option<Vec<Listed>> {
-    api::read(body)?.as_array()?.iter().map(|entry| listed(entry, settings)).collect()
+    api::read(body)?
+        .as_array()?
+        .iter()
+        .map(|entry| listed(entry, settings))
+        .collect()
 }
 
 fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
     let id: i64 = id(entry)?.parse().ok()?;
     let kind = entry.text("type").unwrap_or("variation");
-    let parent = connector::erp::value::id(entry, &["parent_id"]).filter(|id| *id != 0 && kind.ends_with("variation"));
+    let parent = connector::erp::value::id(entry, &["parent_id"])
+        .filter(|id| *id != 0 && kind.ends_with("variation"));
     let stock = if entry.get("manage_stock").and_then(Json::as_bool) == Some(true) {
         // The shop adds a delta to an empty quantity as if it were zero.
-        ShopStock::Quantity(if entry.get("stock_quantity")?.is_null() { Decimal::ZERO } else { quantity(entry)? })
+        ShopStock::Quantity(if entry.get("stock_quantity")?.is_null() {
+            Decimal::ZERO
+        } else {
+            quantity(entry)?
+        })
     } else {
         ShopStock::Unmanaged
     };
     let variation_id = parent.map(|_| id.to_string());
     let product_id = parent.unwrap_or(id).to_string();
     let shop_sku = text(entry, "sku").map(String::from);
-    let sku_entry = settings.sku_entry(shop_sku.as_deref(), variation_id.as_deref(), Some(&product_id));
-    let sku = sku_entry.as_ref().map(|mapped| mapped.erp_sku.clone()).or(shop_sku);
-    let selects = |attribute: &&Json| attribute.get("variation").and_then(Json::as_bool) != Some(false);
+    let sku_entry = settings.sku_entry(
+        shop_sku.as_deref(),
+        variation_id.as_deref(),
+        Some(&product_id),
+    );
+    let sku = sku_entry
+        .as_ref()
+        .map(|mapped| mapped.erp_sku.clone())
+        .or(shop_sku);
+    let selects =
+        |attribute: &&Json| attribute.get("variation").and_then(Json::as_bool) != Some(false);
     Some(Listed {
         product: Product {
             id: ProductId { parent, id },
@@ -76,7 +97,10 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
             has_open_choice: false,
         },
         uses_parent: entry.text("manage_stock") == Some("parent"),
-        attributes: list(entry, "attributes").into_iter().filter(selects).count(),
+        attributes: list(entry, "attributes")
+            .into_iter()
+            .filter(selects)
+            .count(),
         sku_entry,
     })
 }
@@ -88,24 +112,39 @@ fn quantity(entry: &Json) -> Option<Decimal> {
 /// The products of a whole catalogue. A variation that draws on its parent's quantity is left out,
 /// and so is a parent that has no quantity.
 pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
-    let sharing: Vec<Product> =
-        catalogue.values().filter(|listed| listed.uses_parent).map(|listed| listed.product.clone()).collect();
+    let sharing: Vec<Product> = catalogue
+        .values()
+        .filter(|listed| listed.uses_parent)
+        .map(|listed| listed.product.clone())
+        .collect();
     for variation in sharing {
         let parent = variation.id.parent.and_then(|id| catalogue.get_mut(&id));
         if let Some(parent) = parent.filter(|parent| parent.product.sku != variation.sku) {
             parent.product.stock = ShopStock::Shared;
         }
     }
-    let is_container = |listed: &Listed| listed.product.has_variations && listed.product.stock == ShopStock::Unmanaged;
-    let with_parent = |Listed { product, attributes, sku_entry, .. }: &Listed| {
+    let is_container = |listed: &Listed| {
+        listed.product.has_variations && listed.product.stock == ShopStock::Unmanaged
+    };
+    let with_parent = |Listed {
+                           product,
+                           attributes,
+                           sku_entry,
+                           ..
+                       }: &Listed| {
         let parent = product.id.parent.and_then(|id| catalogue.get(&id));
         // The shop omits an attribute that is set to "Any".
         let has_open_choice = parent.is_some_and(|parent| parent.attributes > *attributes);
         let shares_entry = parent.is_some_and(|parent| parent.sku_entry == *sku_entry);
-        let is_ambiguous = sku_entry.as_ref().is_some_and(|entry| !entry.is_for_all_variants)
+        let is_ambiguous = sku_entry
+            .as_ref()
+            .is_some_and(|entry| !entry.is_for_all_variants)
             && (product.has_variations || has_open_choice || shares_entry);
         Product {
-            language: product.language.clone().or_else(|| parent?.product.language.clone()),
+            language: product
+                .language
+                .clone()
+                .or_else(|| parent?.product.language.clone()),
             has_open_choice,
             stock: match product.stock {
                 ShopStock::Quantity(_) if is_ambiguous => ShopStock::Unmapped,
@@ -114,13 +153,20 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
             ..product.clone()
         }
     };
-    catalogue.values().filter(|listed| !listed.uses_parent && !is_container(listed)).map(with_parent).collect()
+    catalogue
+        .values()
+        .filter(|listed| !listed.uses_parent && !is_container(listed))
+        .map(with_parent)
+        .collect()
 }
 
 /// The body of a batch. The shop adds each delta to the quantity that it has at that moment, so a
 /// concurrent sale is kept.
 pub(super) fn batch(deltas: &[(i64, i64)]) -> String {
-    let update: Vec<_> = deltas.iter().map(|(id, delta)| json!({"id": id, "inventory_delta": delta})).collect();
+    let update: Vec<_> = deltas
+        .iter()
+        .map(|(id, delta)| json!({"id": id, "inventory_delta": delta}))
+        .collect();
     json!({ "update": update }).to_string()
 }
 
@@ -129,9 +175,13 @@ pub(super) fn adjusted(body: &str, deltas: &[(i64, i64)]) -> Option<Vec<Adjusted
     let body = api::read(body)?;
     let entries = list(&body, "update");
     let result = |(wanted, _): &(i64, i64)| {
-        let entry = entries.iter().find(|entry| id(entry) == Some(wanted.to_string()))?;
+        let entry = entries
+            .iter()
+            .find(|entry| id(entry) == Some(wanted.to_string()))?;
         Some(match entry.get("error") {
-            Some(error) => Err(shortened(error.text("message").unwrap_or("it gave no reason"))),
+            Some(error) => Err(shortened(
+                error.text("message").unwrap_or("it gave no reason"),
+            )),
             None => quantity(entry).ok_or_else(|| "it keeps no stock of the product".to_owned()),
         })
     };
@@ -148,15 +198,22 @@ pub(super) fn ordered(order: &Json, channel: &str, settings: &Settings) -> Vec<O
             qty: number(line, "quantity")?.abs(),
         })
     };
-    list(order, "line_items").into_iter().filter_map(line).collect()
+    list(order, "line_items")
+        .into_iter()
+        .filter_map(line)
+        .collect()
 }
 
 /// Whether the shop has deducted an order's goods. It always does at these two statuses, and a
 /// webhook can leave before the lines are marked.
 pub(super) fn is_deducted(order: &Json) -> bool {
     let is_mark = |entry: &Json| {
-        entry.text("key") == Some("_reduced_stock") && number(entry, "value").is_some_and(|qty| !qty.is_zero())
+        entry.text("key") == Some("_reduced_stock")
+            && number(entry, "value").is_some_and(|qty| !qty.is_zero())
     };
     matches!(order.text("status"), Some("on-hold" | "processing"))
-        || list(order, "line_items").into_iter().flat_map(|line| list(line, "meta_data")).any(is_mark)
+        || list(order, "line_items")
+            .into_iter()
+            .flat_map(|line| list(line, "meta_data"))
+            .any(is_mark)
 }

@@ -19,7 +19,11 @@ const HOUSE_NUMBER: &[&str] = &[
     "hausnummer",
     "huisnummer",
 ];
-const HOUSE_NUMBER_SUFFIX: &[&str] = &["house_number_suffix", "house_number_addition", "street_number_suffix"];
+const HOUSE_NUMBER_SUFFIX: &[&str] = &[
+    "house_number_suffix",
+    "house_number_addition",
+    "street_number_suffix",
+];
 const DETAILS: &[&str] = &[
     "address_3",
     "building",
@@ -56,7 +60,10 @@ impl Role {
 
 /// The lines in WooCommerce's own fields.
 pub(super) fn standard_lines(order: &Json, role: Role) -> Vec<String> {
-    ["address_1", "address_2"].into_iter().filter_map(|name| role.field(order, name)).collect()
+    ["address_1", "address_2"]
+        .into_iter()
+        .filter_map(|name| role.field(order, name))
+        .collect()
 }
 
 /// All lines. Some plugins also copy their fields into the standard ones, and nothing is repeated.
@@ -65,11 +72,20 @@ pub(super) fn lines(order: &Json, role: Role, settings: &Settings) -> Vec<String
     if lines.is_empty() {
         return lines;
     }
-    let Fields { number, suffix, details } = Fields::of_address(order, role, settings);
+    let Fields {
+        number,
+        suffix,
+        details,
+    } = Fields::of_address(order, role, settings);
     let house: Vec<String> = number.into_iter().chain(suffix).collect();
-    let present = (1..=house.len()).rfind(|count| has_house(&lines, &house[..*count].concat())).unwrap_or(0);
+    let present = (1..=house.len())
+        .rfind(|count| has_house(&lines, &house[..*count].concat()))
+        .unwrap_or(0);
     lines[0] = [&lines[..1], &house[present..]].concat().join(" ");
-    let details: Vec<String> = details.into_iter().filter(|detail| !lines.contains(detail)).collect();
+    let details: Vec<String> = details
+        .into_iter()
+        .filter(|detail| !lines.contains(detail))
+        .collect();
     if !details.is_empty() {
         lines.push(details.join(", "));
     }
@@ -87,7 +103,8 @@ impl Fields {
     /// For an order that ships to its billing address, WooCommerce copies only its own fields.
     fn of_address(order: &Json, role: Role, settings: &Settings) -> Fields {
         let own = Fields::read(order, role, settings);
-        let is_copied = |name| Role::Billing.field(order, name) == Role::Shipping.field(order, name);
+        let is_copied =
+            |name| Role::Billing.field(order, name) == Role::Shipping.field(order, name);
         if role == Role::Billing
             || own.number.is_some()
             || !["address_1", "postcode", "city"].into_iter().all(is_copied)
@@ -95,15 +112,21 @@ impl Fields {
             return own;
         }
         let mut fields = Fields::read(order, Role::Billing, settings);
-        fields.details.retain(|detail| !own.details.contains(detail));
+        fields
+            .details
+            .retain(|detail| !own.details.contains(detail));
         fields.details.extend(own.details);
         fields
     }
 
     fn read(order: &Json, role: Role, settings: &Settings) -> Fields {
         Fields {
-            number: values(order, role, &settings.house_number, HOUSE_NUMBER).into_iter().next(),
-            suffix: values(order, role, &[], HOUSE_NUMBER_SUFFIX).into_iter().next(),
+            number: values(order, role, &settings.house_number, HOUSE_NUMBER)
+                .into_iter()
+                .next(),
+            suffix: values(order, role, &[], HOUSE_NUMBER_SUFFIX)
+                .into_iter()
+                .next(),
             details: values(order, role, &settings.address_details, DETAILS),
         }
     }
@@ -122,7 +145,10 @@ fn values(order: &Json, role: Role, configured: &[String], known: &[&str]) -> Ve
         let value = text(entry, "value")?.trim().to_owned();
         (owner == role && !value.is_empty()).then_some((rank, value))
     };
-    let mut found: Vec<(usize, String)> = list(order, "meta_data").into_iter().filter_map(ranked).collect();
+    let mut found: Vec<(usize, String)> = list(order, "meta_data")
+        .into_iter()
+        .filter_map(ranked)
+        .collect();
     found.sort();
     found.dedup();
     found.into_iter().map(|(_, value)| value).collect()
@@ -132,8 +158,15 @@ fn values(order: &Json, role: Role, configured: &[String], known: &[&str]) -> Ve
 fn split_key(key: &str) -> (Option<Role>, String) {
     let key = key.replace('-', "_").to_lowercase();
     let key = key.trim_start_matches('_').trim_start_matches("wc_");
-    let strip = |role: Role| Some((Some(role), key.strip_prefix(role.name())?.strip_prefix(['_', '/'])?));
-    let (role, rest) = strip(Role::Billing).or(strip(Role::Shipping)).unwrap_or((None, key));
+    let strip = |role: Role| {
+        Some((
+            Some(role),
+            key.strip_prefix(role.name())?.strip_prefix(['_', '/'])?,
+        ))
+    };
+    let (role, rest) = strip(Role::Billing)
+        .or(strip(Role::Shipping))
+        .unwrap_or((None, key));
     (role, rest.rsplit('/').next().unwrap_or(rest).to_owned())
 }
 
@@ -143,12 +176,19 @@ fn has_house(lines: &[String], house: &str) -> bool {
     const MAX_WORDS: usize = 4;
     let words = |text: &str| -> Vec<String> {
         let words = text.split(|character: char| !character.is_alphanumeric());
-        words.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
+        words
+            .filter(|word| !word.is_empty())
+            .map(str::to_lowercase)
+            .collect()
     };
     let street = words(&lines[0]);
     let house = words(house).concat();
-    let ends_street = (1..=street.len().min(MAX_WORDS)).any(|count| street[street.len() - count..].concat() == house);
-    ends_street || lines.get(1).is_some_and(|line| words(line).concat() == house)
+    let ends_street = (1..=street.len().min(MAX_WORDS))
+        .any(|count| street[street.len() - count..].concat() == house);
+    ends_street
+        || lines
+            .get(1)
+            .is_some_and(|line| words(line).concat() == house)
 }
 
 #[cfg(test)]
@@ -159,31 +199,68 @@ mod tests {
 
     #[test]
     fn checkout_fields_complete_the_shipping_address() {
-        let settings = Settings::parse(r#"{"houseNumber":["_billing_nr"],"addressDetails":["gate"]}"#).unwrap();
-        let with_suffix = json!({"_shipping_house_number": "7", "_shipping_house_number_suffix": "a"});
+        let settings =
+            Settings::parse(r#"{"houseNumber":["_billing_nr"],"addressDetails":["gate"]}"#)
+                .unwrap();
+        let with_suffix =
+            json!({"_shipping_house_number": "7", "_shipping_house_number_suffix": "a"});
         for (street, fields, expected) in [
-            ("Elm St", json!({"_shipping_comuna": "Centro", "_shipping_Numero_Direccion": 7}), "Elm St 7|Centro"),
-            ("Elm St", json!({"_wc_shipping/plugin/house-number": "7"}), "Elm St 7"),
-            ("Elm St", json!({"_shipping_nr": "7", "gate": "B", "floor": "oak"}), "Elm St 7|B"),
+            (
+                "Elm St",
+                json!({"_shipping_comuna": "Centro", "_shipping_Numero_Direccion": 7}),
+                "Elm St 7|Centro",
+            ),
+            (
+                "Elm St",
+                json!({"_wc_shipping/plugin/house-number": "7"}),
+                "Elm St 7",
+            ),
+            (
+                "Elm St",
+                json!({"_shipping_nr": "7", "gate": "B", "floor": "oak"}),
+                "Elm St 7|B",
+            ),
             ("Elm St", with_suffix.clone(), "Elm St 7 a"),
             ("Elm St 7", with_suffix.clone(), "Elm St 7 a"),
             ("Elm St 7-A", with_suffix.clone(), "Elm St 7-A"),
             ("7 de Mayo", with_suffix.clone(), "7 de Mayo 7 a"),
             ("Elm St|7a", with_suffix.clone(), "Elm St|7a"),
-            ("Elm St|7. OG, Block A", with_suffix, "Elm St 7 a|7. OG, Block A"),
+            (
+                "Elm St|7. OG, Block A",
+                with_suffix,
+                "Elm St 7 a|7. OG, Block A",
+            ),
             ("Route 17", json!({"_shipping_number": "7"}), "Route 17 7"),
-            ("Elm St", json!({"_billing_number": "7", "number": "8"}), "Elm St"),
-            ("Home St", json!({"_billing_number": "7", "gate": "B"}), "Home St 7|B"),
-            ("Home St", json!({"_billing_number": "7", "_shipping_number": "8"}), "Home St 8"),
+            (
+                "Elm St",
+                json!({"_billing_number": "7", "number": "8"}),
+                "Elm St",
+            ),
+            (
+                "Home St",
+                json!({"_billing_number": "7", "gate": "B"}),
+                "Home St 7|B",
+            ),
+            (
+                "Home St",
+                json!({"_billing_number": "7", "_shipping_number": "8"}),
+                "Home St 8",
+            ),
             ("", json!({"_shipping_number": "7"}), ""),
         ] {
             let (first, second) = street.split_once('|').unwrap_or((street, ""));
             let shipping = json!({"address_1": first, "address_2": second});
             let entries = fields.as_object().unwrap().iter();
-            let meta: Value = entries.map(|(key, value)| json!({"key": key, "value": value})).collect();
+            let meta: Value = entries
+                .map(|(key, value)| json!({"key": key, "value": value}))
+                .collect();
             let order = json!({"billing": {"address_1": "Home St"}, "shipping": shipping, "meta_data": meta});
             let order = model::json::parse(order.to_string().as_bytes()).unwrap();
-            assert_eq!(lines(&order, Role::Shipping, &settings).join("|"), expected, "{fields}");
+            assert_eq!(
+                lines(&order, Role::Shipping, &settings).join("|"),
+                expected,
+                "{fields}"
+            );
         }
     }
 }

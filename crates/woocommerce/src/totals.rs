@@ -21,12 +21,19 @@ impl Totals {
     /// The error is a message for the operator.
     pub(super) fn read(shop: &Json) -> Result<Totals, String> {
         let code = text(shop, "currency").unwrap_or_default();
-        let currency = Currency::from_code(&code.to_ascii_uppercase())
-            .ok_or_else(|| format!("The order has the unknown currency '{code}'. Correct it in the shop."))?;
+        let currency = Currency::from_code(&code.to_ascii_uppercase()).ok_or_else(|| {
+            format!("The order has the unknown currency '{code}'. Correct it in the shop.")
+        })?;
         let amount = |name| number(shop, name).map(|amount| payable(amount, currency));
-        let gross = amount("total").ok_or("The shop sent no total for the order. Save the order there again.")?;
-        let tax = amount("total_tax").ok_or("The shop sent no tax total for the order. Save the order there again.")?;
-        Ok(Totals { currency, tax, gross })
+        let gross = amount("total")
+            .ok_or("The shop sent no total for the order. Save the order there again.")?;
+        let tax = amount("total_tax")
+            .ok_or("The shop sent no tax total for the order. Save the order there again.")?;
+        Ok(Totals {
+            currency,
+            tax,
+            gross,
+        })
     }
 
     /// The `totals` of `orders.create`.
@@ -46,7 +53,11 @@ impl Totals {
         if tax.abs() <= rounding && missing_net.abs() <= rounding {
             return None;
         }
-        let missing_tax = if tax.abs() <= rounding { Decimal::ZERO } else { tax };
+        let missing_tax = if tax.abs() <= rounding {
+            Decimal::ZERO
+        } else {
+            tax
+        };
         let missing = missing_net + tax;
         let (kind, name) = match missing {
             missing if missing < -rounding && pays_with_credit(shop) => {
@@ -60,9 +71,14 @@ impl Totals {
         let is_reduction = kind.may_be_negative();
         let is_taxed = !missing_tax.is_zero();
         let explains = |rate: &Decimal| {
-            total.checked_mul(*rate).is_some_and(|tax| (tax / Decimal::ONE_HUNDRED - missing_tax).abs() <= rounding)
+            total
+                .checked_mul(*rate)
+                .is_some_and(|tax| (tax / Decimal::ONE_HUNDRED - missing_tax).abs() <= rounding)
         };
-        let rate = taxes().filter_map(|tax| tax.rate).find(explains).or_else(|| rate_of(total, missing_tax, rounding));
+        let rate = taxes()
+            .filter_map(|tax| tax.rate)
+            .find(explains)
+            .or_else(|| rate_of(total, missing_tax, rounding));
         Some(Line {
             id: None,
             parent: None,
@@ -76,7 +92,10 @@ impl Totals {
             name: Some(name.to_owned()),
             quantity: Decimal::ONE,
             total,
-            taxes: is_taxed.then(|| Tax::new(rate, missing_tax)).into_iter().collect(),
+            taxes: is_taxed
+                .then(|| Tax::new(rate, missing_tax))
+                .into_iter()
+                .collect(),
             attributes: Vec::new(),
         })
     }
@@ -84,18 +103,31 @@ impl Totals {
 
 /// Rounds to the currency's minor unit.
 pub(super) fn payable(amount: Decimal, currency: Currency) -> Decimal {
-    amount.round_dp_with_strategy(currency.minor_digits(), RoundingStrategy::MidpointAwayFromZero)
+    amount.round_dp_with_strategy(
+        currency.minor_digits(),
+        RoundingStrategy::MidpointAwayFromZero,
+    )
 }
 
 /// Parts of the keys under which plugins record a gift card or store credit.
-const CREDIT: &[&str] =
-    &["gift_card", "giftcard", "store_credit", "funds_used", "wallet", "smart_coupons_contribution"];
+const CREDIT: &[&str] = &[
+    "gift_card",
+    "giftcard",
+    "store_credit",
+    "funds_used",
+    "wallet",
+    "smart_coupons_contribution",
+];
 
 /// Whether a gift card or store credit pays a part of the order.
 fn pays_with_credit(shop: &Json) -> bool {
     let of_plugins = list(shop, "meta_data").into_iter().any(|entry| {
         let name = entry.text("key").unwrap_or_default().to_ascii_lowercase();
-        CREDIT.iter().any(|credit| name.contains(credit)) && text(entry, "value").is_some_and(|value| value != "0")
+        CREDIT.iter().any(|credit| name.contains(credit))
+            && text(entry, "value").is_some_and(|value| value != "0")
     });
-    of_plugins || ["gift_cards", "pw_gift_cards_redeemed"].into_iter().any(|name| !list(shop, name).is_empty())
+    of_plugins
+        || ["gift_cards", "pw_gift_cards_redeemed"]
+            .into_iter()
+            .any(|name| !list(shop, name).is_empty())
 }

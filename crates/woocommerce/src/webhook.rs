@@ -20,12 +20,20 @@ pub(super) const SOURCE: &str = "x-wc-webhook-source";
 pub(super) fn is_another_site(source: &str, shop: &str) -> bool {
     let site = |address: &str| {
         let url = Url::parse(address).ok()?;
-        Some((url.host_str()?.trim_start_matches("www.").to_owned(), url.path().trim_end_matches('/').to_owned()))
+        Some((
+            url.host_str()?.trim_start_matches("www.").to_owned(),
+            url.path().trim_end_matches('/').to_owned(),
+        ))
     };
-    let (Some((host, path)), Some((own_host, own_path))) = (site(source), site(shop)) else { return false };
+    let (Some((host, path)), Some((own_host, own_path))) = (site(source), site(shop)) else {
+        return false;
+    };
     let is_language = |directory: &str| directory.split('-').all(|part| part.len() == 2);
     let below = path.strip_prefix(&own_path);
-    host != own_host || !below.is_some_and(|below| below.is_empty() || below.strip_prefix('/').is_some_and(is_language))
+    host != own_host
+        || !below.is_some_and(|below| {
+            below.is_empty() || below.strip_prefix('/').is_some_and(is_language)
+        })
 }
 
 /// Whether this is the unsigned request that a shop sends when a webhook is saved.
@@ -36,7 +44,9 @@ pub(super) fn is_ping(body: &[u8]) -> bool {
 
 /// Verifies a signature, the Base64 of the body's HMAC-SHA256, in constant time.
 pub(super) fn is_signed(secret: &str, body: &[u8], signature: &str) -> bool {
-    STANDARD.decode(signature).is_ok_and(|signature| mac(secret, body).verify_slice(&signature).is_ok())
+    STANDARD
+        .decode(signature)
+        .is_ok_and(|signature| mac(secret, body).verify_slice(&signature).is_ok())
 }
 
 /// The signature that a shop gives this body.
@@ -45,16 +55,26 @@ pub(super) fn sign(secret: &str, body: &[u8]) -> String {
 }
 
 fn mac(secret: &str, body: &[u8]) -> Hmac<Sha256> {
-    let mut mac =
-        Hmac::<Sha256>::new_from_slice(without_markup(secret).as_bytes()).expect("HMAC takes a key of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(without_markup(secret).as_bytes())
+        .expect("HMAC takes a key of any length");
     mac.update(body);
     mac
 }
 
 /// WordPress stores the secret with HTML entities, and decodes them before it signs.
 fn without_markup(secret: &str) -> String {
-    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#039;", "'"), ("&amp;", "&")];
-    entities.into_iter().fold(secret.trim().to_owned(), |text, (entity, letter)| text.replace(entity, letter))
+    let entities = [
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&quot;", "\""),
+        ("&#039;", "'"),
+        ("&amp;", "&"),
+    ];
+    entities
+        .into_iter()
+        .fold(secret.trim().to_owned(), |text, (entity, letter)| {
+            text.replace(entity, letter)
+        })
 }
 
 #[cfg(test)]
@@ -62,11 +82,23 @@ mod tests {
     #[test]
     fn a_copy_has_another_host_or_directory() {
         let is_another = |source| super::is_another_site(source, "https://shop.example");
-        assert!(["https://staging.shop.example/", "https://shop.example/staging/7/"].into_iter().all(is_another));
         assert!(
-            !["https://shop.example/", "https://shop.example/pt-br/", "http://WWW.shop.example:8080/", "no address"]
-                .into_iter()
-                .any(is_another)
+            [
+                "https://staging.shop.example/",
+                "https://shop.example/staging/7/"
+            ]
+            .into_iter()
+            .all(is_another)
+        );
+        assert!(
+            ![
+                "https://shop.example/",
+                "https://shop.example/pt-br/",
+                "http://WWW.shop.example:8080/",
+                "no address"
+            ]
+            .into_iter()
+            .any(is_another)
         );
     }
 }

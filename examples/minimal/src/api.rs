@@ -34,13 +34,21 @@ diesel::table! {
 /// Adds the routes, and gives the framework's own errors the format of all others.
 pub fn configure(config: &mut ServiceConfig) {
     let no_route = |http: &HttpRequest| {
-        problem(StatusCode::NOT_FOUND, &format!("No route matches {} {}.", http.method(), http.path()))
+        problem(
+            StatusCode::NOT_FOUND,
+            &format!("No route matches {} {}.", http.method(), http.path()),
+        )
     };
     config
         .service((create_order, cancel_order, get_order, get_operation))
-        .app_data(JsonConfig::default().error_handler(|error, _| problem(error.status_code(), &error.to_string())))
+        .app_data(
+            JsonConfig::default()
+                .error_handler(|error, _| problem(error.status_code(), &error.to_string())),
+        )
         .app_data(PathConfig::default().error_handler(move |_, http| no_route(http)))
-        .default_service(web::to(move |http: HttpRequest| ready(HttpResponse::from(no_route(&http)))));
+        .default_service(web::to(move |http: HttpRequest| {
+            ready(HttpResponse::from(no_route(&http)))
+        }));
 }
 
 /// Unknown fields are rejected, because the fingerprint would not cover them.
@@ -68,7 +76,10 @@ async fn create_order(
 ) -> Result<Outcome> {
     // Validate first: a rejection here leaves the key free.
     if order.sku.is_empty() || order.sku.contains(char::is_control) || order.quantity < 1 {
-        return Err(problem(StatusCode::BAD_REQUEST, "An order needs a printable sku and a quantity of at least 1."));
+        return Err(problem(
+            StatusCode::BAD_REQUEST,
+            "An order needs a printable sku and a quantity of at least 1.",
+        ));
     }
     let request = Request::new(&http, client.id, &order)?;
     db::run(pool, move |db| {
@@ -79,7 +90,10 @@ async fn create_order(
                 .get_result(db)?;
             if add_stock(db, &order.sku, -order.quantity)?.is_some_and(|available| available < 0) {
                 // `run` undoes both writes and stores the rejection, so a retry cannot reverse it.
-                return Ok(Response::problem(StatusCode::UNPROCESSABLE_ENTITY, "Not enough stock."));
+                return Ok(Response::problem(
+                    StatusCode::UNPROCESSABLE_ENTITY,
+                    "Not enough stock.",
+                ));
             }
             let location = format!("/v1/orders/{}", created.order_id);
             Response::json(StatusCode::CREATED, Some(location), &created)
@@ -89,16 +103,24 @@ async fn create_order(
 }
 
 #[post("/v1/orders/{id}/cancel")]
-async fn cancel_order(client: Client, pool: Data<Pool>, http: HttpRequest, id: Path<i64>) -> Result<Outcome> {
+async fn cancel_order(
+    client: Client,
+    pool: Data<Pool>,
+    http: HttpRequest,
+    id: Path<i64>,
+) -> Result<Outcome> {
     let request = Request::new(&http, client.id, &())?;
     db::run(pool, move |db| {
         idempotency::run(db, &request, |db| {
-            let order = orders::table.find(*id).filter(orders::client_id.eq(client.id));
-            let cancelled: Option<(String, i32)> = diesel::update(order.filter(orders::status.eq("accepted")))
-                .set(orders::status.eq("cancelled"))
-                .returning((orders::sku, orders::quantity))
-                .get_result(db)
-                .optional()?;
+            let order = orders::table
+                .find(*id)
+                .filter(orders::client_id.eq(client.id));
+            let cancelled: Option<(String, i32)> =
+                diesel::update(order.filter(orders::status.eq("accepted")))
+                    .set(orders::status.eq("cancelled"))
+                    .returning((orders::sku, orders::quantity))
+                    .get_result(db)
+                    .optional()?;
             if let Some((sku, quantity)) = cancelled {
                 add_stock(db, &sku, quantity)?;
             }
@@ -115,7 +137,9 @@ async fn cancel_order(client: Client, pool: Data<Pool>, http: HttpRequest, id: P
 #[get("/v1/orders/{id}")]
 async fn get_order(client: Client, pool: Data<Pool>, id: Path<i64>) -> Result<Json<OrderStatus>> {
     let order = db::run(pool, move |db| find_order(db, &client, *id)).await?;
-    order.map(Json).ok_or_else(|| problem(StatusCode::NOT_FOUND, "No such order."))
+    order
+        .map(Json)
+        .ok_or_else(|| problem(StatusCode::NOT_FOUND, "No such order."))
 }
 
 #[derive(Serialize)]
@@ -133,12 +157,21 @@ async fn get_operation(client: Client, pool: Data<Pool>, id: Path<i64>) -> Resul
     let response = db::run(pool, move |db| idempotency::find(db, client.id, id)).await?;
     let response = response.ok_or_else(|| problem(StatusCode::NOT_FOUND, "No such operation."))?;
     let body = RawValue::from_string(response.body).map_err(internal_error)?;
-    Ok(Json(Operation { id, status: response.status, body }))
+    Ok(Json(Operation {
+        id,
+        status: response.status,
+        body,
+    }))
 }
 
 fn find_order(db: &mut Db, client: &Client, id: i64) -> QueryResult<Option<OrderStatus>> {
-    let order = orders::table.find(id).filter(orders::client_id.eq(client.id));
-    order.select((orders::status, orders::id)).first(db).optional()
+    let order = orders::table
+        .find(id)
+        .filter(orders::client_id.eq(client.id));
+    order
+        .select((orders::status, orders::id))
+        .first(db)
+        .optional()
 }
 
 /// Returns what is available afterwards, or `None` if the SKU's stock is not tracked.
@@ -161,11 +194,20 @@ impl FromRequest for Client {
 
     /// Replace this with your own authentication.
     fn from_request(http: &HttpRequest, _: &mut Payload) -> Self::Future {
-        ready(match http.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()) {
-            Some("Bearer alice-token") => Ok(Self { id: "alice" }),
-            Some("Bearer bob-token") => Ok(Self { id: "bob" }),
-            _ => Err(problem(StatusCode::UNAUTHORIZED, "Send a valid bearer token.")),
-        })
+        ready(
+            match http
+                .headers()
+                .get(header::AUTHORIZATION)
+                .and_then(|value| value.to_str().ok())
+            {
+                Some("Bearer alice-token") => Ok(Self { id: "alice" }),
+                Some("Bearer bob-token") => Ok(Self { id: "bob" }),
+                _ => Err(problem(
+                    StatusCode::UNAUTHORIZED,
+                    "Send a valid bearer token.",
+                )),
+            },
+        )
     }
 }
 
@@ -180,7 +222,17 @@ mod tests {
             rate: f32,
             cents: u32,
         }
-        let response = Response::json(StatusCode::OK, None, &Tax { rate: 0.19, cents: 190 });
-        assert_eq!(response.expect("it is JSON").body, r#"{"rate":0.19,"cents":190}"#);
+        let response = Response::json(
+            StatusCode::OK,
+            None,
+            &Tax {
+                rate: 0.19,
+                cents: 190,
+            },
+        );
+        assert_eq!(
+            response.expect("it is JSON").body,
+            r#"{"rate":0.19,"cents":190}"#
+        );
     }
 }

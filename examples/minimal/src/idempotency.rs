@@ -71,7 +71,9 @@ pub fn run<E: From<diesel::result::Error>>(
         let Some(id) = claimed else {
             let is_retry = operations::fingerprint.eq(&request.fingerprint);
             let columns = (is_retry, operations::id, Response::as_select());
-            let stored = this_key.filter(operations::expires_at.gt(now())).select(columns);
+            let stored = this_key
+                .filter(operations::expires_at.gt(now()))
+                .select(columns);
             return Ok(match stored.first(db).optional()? {
                 Some((true, id, response)) => Outcome::Replayed(id, response),
                 Some(_) => Outcome::Conflict,
@@ -98,8 +100,14 @@ pub fn run<E: From<diesel::result::Error>>(
 
 /// The stored response of one of this client's operations, unless it has expired.
 pub fn find(db: &mut Db, client_id: &str, id: i64) -> QueryResult<Option<Response>> {
-    let operation = operations::table.find(id).filter(operations::client_id.eq(client_id));
-    operation.filter(operations::expires_at.gt(now())).select(Response::as_select()).first(db).optional()
+    let operation = operations::table
+        .find(id)
+        .filter(operations::client_id.eq(client_id));
+    operation
+        .filter(operations::expires_at.gt(now()))
+        .select(Response::as_select())
+        .first(db)
+        .optional()
 }
 
 /// Deletes expired keys. This only frees space: [`run`] does not depend on it.
@@ -121,17 +129,40 @@ impl Request {
     ///
     /// `client_id` is the authenticated caller, not its token, which may change between retries.
     /// `payload` is the parsed body, so field order and white space do not affect the fingerprint.
-    pub fn new(http: &HttpRequest, client_id: &str, payload: &impl Serialize) -> actix_web::Result<Self> {
-        let key = http.headers().get("Idempotency-Key").and_then(|value| value.to_str().ok()).unwrap_or_default();
+    pub fn new(
+        http: &HttpRequest,
+        client_id: &str,
+        payload: &impl Serialize,
+    ) -> actix_web::Result<Self> {
+        let key = http
+            .headers()
+            .get("Idempotency-Key")
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
         // The IETF draft puts the key in quotes. Most clients do not.
-        let key = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(key);
+        let key = key
+            .strip_prefix('"')
+            .and_then(|rest| rest.strip_suffix('"'))
+            .unwrap_or(key);
         if key.is_empty() || key.len() > MAX_KEY_LENGTH {
-            let detail = format!("Send an Idempotency-Key header of 1 to {MAX_KEY_LENGTH} ASCII characters.");
+            let detail = format!(
+                "Send an Idempotency-Key header of 1 to {MAX_KEY_LENGTH} ASCII characters."
+            );
             return Err(problem(StatusCode::BAD_REQUEST, &detail));
         }
-        let intent = (http.method().as_str(), http.path(), http.query_string(), payload);
-        let fingerprint = Sha256::digest(serde_json::to_vec(&intent).map_err(internal_error)?).to_vec();
-        Ok(Self { client_id: client_id.to_owned(), idempotency_key: key.to_owned(), fingerprint })
+        let intent = (
+            http.method().as_str(),
+            http.path(),
+            http.query_string(),
+            payload,
+        );
+        let fingerprint =
+            Sha256::digest(serde_json::to_vec(&intent).map_err(internal_error)?).to_vec();
+        Ok(Self {
+            client_id: client_id.to_owned(),
+            idempotency_key: key.to_owned(),
+            fingerprint,
+        })
     }
 
     fn lock_id(&self) -> i64 {
@@ -157,20 +188,36 @@ pub struct Response {
 
 impl Response {
     /// The same body that `HttpResponse::json` would send.
-    pub fn json(status: StatusCode, location: Option<String>, body: &impl Serialize) -> QueryResult<Self> {
+    pub fn json(
+        status: StatusCode,
+        location: Option<String>,
+        body: &impl Serialize,
+    ) -> QueryResult<Self> {
         let body = serde_json::to_string(body).map_err(|error| SerializationError(error.into()))?;
-        Ok(Self { status: status.as_u16().into(), content_type: "application/json".to_owned(), location, body })
+        Ok(Self {
+            status: status.as_u16().into(),
+            content_type: "application/json".to_owned(),
+            location,
+            body,
+        })
     }
 
     /// A rejection in the format of RFC 9457.
     pub fn problem(status: StatusCode, detail: &str) -> Self {
         let body = json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
         let content_type = "application/problem+json".to_owned();
-        Self { status: status.as_u16().into(), content_type, location: None, body: body.to_string() }
+        Self {
+            status: status.as_u16().into(),
+            content_type,
+            location: None,
+            body: body.to_string(),
+        }
     }
 
     fn into_http(self, headers: &[(&str, &str)]) -> HttpResponse {
-        let status = u16::try_from(self.status).ok().and_then(|code| StatusCode::from_u16(code).ok());
+        let status = u16::try_from(self.status)
+            .ok()
+            .and_then(|code| StatusCode::from_u16(code).ok());
         let mut http = HttpResponse::build(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR));
         let location = self.location.as_deref().map(|path| ("Location", path));
         for header in headers.iter().copied().chain(location) {
@@ -201,24 +248,40 @@ impl Responder for Outcome {
             Self::Replayed(id, response) => (id, response, "true"),
             Self::Failed(response) => return response.into_http(&[]),
             Self::Conflict => {
-                return problem(StatusCode::CONFLICT, "This Idempotency-Key was used for a different request.").into();
+                return problem(
+                    StatusCode::CONFLICT,
+                    "This Idempotency-Key was used for a different request.",
+                )
+                .into();
             }
             Self::InProgress => {
-                let detail = "An earlier request is still in progress. Retry with the same Idempotency-Key.";
-                return Response::problem(StatusCode::CONFLICT, detail).into_http(&[("Retry-After", "1")]);
+                let detail =
+                    "An earlier request is still in progress. Retry with the same Idempotency-Key.";
+                return Response::problem(StatusCode::CONFLICT, detail)
+                    .into_http(&[("Retry-After", "1")]);
             }
         };
-        response.into_http(&[("Idempotent-Replayed", replayed), ("Operation-Id", &id.to_string())])
+        response.into_http(&[
+            ("Idempotent-Replayed", replayed),
+            ("Operation-Id", &id.to_string()),
+        ])
     }
 }
 
 /// An error that is not stored, in the same format as [`Response::problem`].
 pub fn problem(status: StatusCode, detail: &str) -> actix_web::Error {
-    InternalError::from_response(detail.to_owned(), Response::problem(status, detail).into_http(&[])).into()
+    InternalError::from_response(
+        detail.to_owned(),
+        Response::problem(status, detail).into_http(&[]),
+    )
+    .into()
 }
 
 /// Logs `error`, and gives the client a 500 without its details.
 pub fn internal_error(error: impl std::fmt::Display) -> actix_web::Error {
     eprintln!("internal error: {error}");
-    problem(StatusCode::INTERNAL_SERVER_ERROR, "Internal error. Retry with the same Idempotency-Key.")
+    problem(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "Internal error. Retry with the same Idempotency-Key.",
+    )
 }

@@ -29,10 +29,14 @@ mod dialect {
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1);
     let address = arguments.next();
-    let url = arguments.next().unwrap_or_else(|| "postgres:///minimal".to_owned());
+    let url = arguments
+        .next()
+        .unwrap_or_else(|| "postgres:///minimal".to_owned());
     dialect::Db::establish(&url)?.transaction(|db| {
         // Instances that start together take turns to create the tables.
-        db.batch_execute("SET LOCAL client_min_messages = warning; SELECT pg_advisory_xact_lock(0)")?;
+        db.batch_execute(
+            "SET LOCAL client_min_messages = warning; SELECT pg_advisory_xact_lock(0)",
+        )?;
         db.batch_execute(include_str!("../migrations/postgres.sql"))
     })?;
     let pool = db::Pool::new(ConnectionManager::new(url))?;

@@ -31,9 +31,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1);
     let address = arguments.next();
     let file = arguments.next().unwrap_or_else(|| "minimal.db".to_owned());
-    let pool = db::Pool::builder().connection_customizer(Box::new(Pragmas)).build(ConnectionManager::new(file))?;
+    let pool = db::Pool::builder()
+        .connection_customizer(Box::new(Pragmas))
+        .build(ConnectionManager::new(file))?;
     pool.get()?.batch_execute("PRAGMA journal_mode = WAL")?;
-    pool.get()?.batch_execute(include_str!("../migrations/sqlite.sql"))?;
+    pool.get()?
+        .batch_execute(include_str!("../migrations/sqlite.sql"))?;
     Ok(server::run(address.as_deref(), pool)?)
 }
 
@@ -43,6 +46,7 @@ struct Pragmas;
 impl CustomizeConnection<dialect::Db, r2d2::Error> for Pragmas {
     /// Makes writers wait for each other, and a commit survive a power cut.
     fn on_acquire(&self, db: &mut dialect::Db) -> Result<(), r2d2::Error> {
-        db.batch_execute("PRAGMA busy_timeout = 5000; PRAGMA synchronous = FULL").map_err(r2d2::Error::QueryError)
+        db.batch_execute("PRAGMA busy_timeout = 5000; PRAGMA synchronous = FULL")
+            .map_err(r2d2::Error::QueryError)
     }
 }

@@ -46,21 +46,38 @@ pub enum Access {
     Command,
 }
 
-const AUTHENTICATED: &[Code] =
-    &[Code::Unauthenticated, Code::NotAcceptable, Code::RateLimited, Code::InternalError, Code::ServiceUnavailable];
+const AUTHENTICATED: &[Code] = &[
+    Code::Unauthenticated,
+    Code::NotAcceptable,
+    Code::RateLimited,
+    Code::InternalError,
+    Code::ServiceUnavailable,
+];
 
-const COMMAND: &[Code] = &[Code::Forbidden, Code::RequestTimeout, Code::PayloadTooLarge, Code::UnsupportedMediaType];
+const COMMAND: &[Code] = &[
+    Code::Forbidden,
+    Code::RequestTimeout,
+    Code::PayloadTooLarge,
+    Code::UnsupportedMediaType,
+];
 
 /// Other codes that are the only one of their status in many operations.
 const FREQUENT: &[Code] = &[Code::MalformedRequest, Code::InvalidParameter];
 
 /// The 400 of every command.
-const INVALID_COMMAND: &[Code] =
-    &[Code::IdempotencyKeyMissing, Code::IdempotencyKeyInvalid, Code::MalformedRequest, Code::InvalidRequest];
+const INVALID_COMMAND: &[Code] = &[
+    Code::IdempotencyKeyMissing,
+    Code::IdempotencyKeyInvalid,
+    Code::MalformedRequest,
+    Code::InvalidRequest,
+];
 
 /// The 409 of every command. An operation's own conflicts follow these.
-const KEY_CONFLICTS: &[Code] =
-    &[Code::IdempotencyKeyConflict, Code::IdempotencyKeyInProgress, Code::IdempotencyKeyExpired];
+const KEY_CONFLICTS: &[Code] = &[
+    Code::IdempotencyKeyConflict,
+    Code::IdempotencyKeyInProgress,
+    Code::IdempotencyKeyExpired,
+];
 
 /// The error responses of an operation with the codes `own`; for a command, also the 202.
 pub fn responses(access: Access, own: &[Code]) -> Responses {
@@ -82,7 +99,10 @@ pub fn responses(access: Access, own: &[Code]) -> Responses {
         responses.insert(status.to_string(), response);
     }
     if access == Access::Command {
-        responses.insert("202".to_owned(), Ref::from_response_name("InProgress").into());
+        responses.insert(
+            "202".to_owned(),
+            Ref::from_response_name("InProgress").into(),
+        );
     }
     responses
 }
@@ -90,36 +110,66 @@ pub fn responses(access: Access, own: &[Code]) -> Responses {
 /// The name and the codes of each error response in `components.responses`.
 fn shared() -> impl Iterator<Item = (&'static str, &'static [Code])> {
     let single = AUTHENTICATED.iter().chain(COMMAND).chain(FREQUENT);
-    single.map(|code| (code.entry().name, std::slice::from_ref(code))).chain([("InvalidCommand", INVALID_COMMAND)])
+    single
+        .map(|code| (code.entry().name, std::slice::from_ref(code)))
+        .chain([("InvalidCommand", INVALID_COMMAND)])
 }
 
 /// Adds the `Problem` schema, the shared responses, and an example of each code that a response
 /// can have.
 pub fn add_components(components: &mut Components, schemas: &mut Schemas) {
-    schemas.named("Problem", |schemas| problem_schema(schemas.named("ProblemDetail", |_| detail_schema())));
+    schemas.named("Problem", |schemas| {
+        problem_schema(schemas.named("ProblemDetail", |_| detail_schema()))
+    });
     for (name, codes) in shared() {
-        components.responses.insert(name.to_owned(), response(codes, Access::Command).into());
+        components
+            .responses
+            .insert(name.to_owned(), response(codes, Access::Command).into());
     }
-    components.responses.insert("InProgress".to_owned(), in_progress(schemas).into());
-    for entry in CATALOGUE.iter().filter(|entry| !WITHOUT_OPERATION.contains(&entry.code)) {
-        let example = ExampleBuilder::new().summary(entry.name).value(Some(example(entry.code)));
-        components.examples.insert(entry.name.to_owned(), RefOr::T(example.build()));
+    components
+        .responses
+        .insert("InProgress".to_owned(), in_progress(schemas).into());
+    for entry in CATALOGUE
+        .iter()
+        .filter(|entry| !WITHOUT_OPERATION.contains(&entry.code))
+    {
+        let example = ExampleBuilder::new()
+            .summary(entry.name)
+            .value(Some(example(entry.code)));
+        components
+            .examples
+            .insert(entry.name.to_owned(), RefOr::T(example.build()));
     }
 }
 
 /// Codes that no operation returns: the router's 405, and those that appear only in the `error`
 /// field of a failed operation.
-const WITHOUT_OPERATION: &[Code] =
-    &[Code::MethodNotAllowed, Code::OrderWithdrawn, Code::RefusedByErp, Code::RefusedByMailServer, Code::Abandoned];
+const WITHOUT_OPERATION: &[Code] = &[
+    Code::MethodNotAllowed,
+    Code::OrderWithdrawn,
+    Code::RefusedByErp,
+    Code::RefusedByMailServer,
+    Code::Abandoned,
+];
 
 /// One response for codes that share a status.
 fn response(codes: &[Code], access: Access) -> ResponseBuilder {
-    let is_stored = |code: &Code| access == Access::Command && code.entry().storage == Storage::Stored;
+    let is_stored =
+        |code: &Code| access == Access::Command && code.entry().storage == Storage::Stored;
     let describe = |code: &Code| {
-        let stored = if is_stored(code) { " Stored and replayed." } else { "" };
+        let stored = if is_stored(code) {
+            " Stored and replayed."
+        } else {
+            ""
+        };
         format!("- `{}`: {}.{stored}", code.entry().name, code.entry().title)
     };
-    let example = |name| (name, RefOr::Ref(Ref::new(format!("#/components/examples/{name}"))));
+    let example = |name| {
+        (
+            name,
+            RefOr::Ref(Ref::new(format!("#/components/examples/{name}"))),
+        )
+    };
     let content = ContentBuilder::new()
         .schema(Some(Ref::from_schema_name("Problem")))
         .examples_from_iter(codes.iter().map(|code| example(code.entry().name)));
@@ -135,29 +185,44 @@ fn response(codes: &[Code], access: Access) -> ResponseBuilder {
         headers.push(ResponseHeader::WwwAuthenticate);
     }
     let description = codes.iter().map(describe).collect::<Vec<_>>().join("\n");
-    with_headers(ResponseBuilder::new().description(description).content(PROBLEM_JSON, content.build()), &headers)
+    with_headers(
+        ResponseBuilder::new()
+            .description(description)
+            .content(PROBLEM_JSON, content.build()),
+        &headers,
+    )
 }
 
 fn has_retry_after(code: Code) -> bool {
-    matches!(code, Code::RequestTimeout | Code::RateLimited | Code::ServiceUnavailable | Code::IdempotencyKeyInProgress)
+    matches!(
+        code,
+        Code::RequestTimeout
+            | Code::RateLimited
+            | Code::ServiceUnavailable
+            | Code::IdempotencyKeyInProgress
+    )
 }
 
 fn with_headers(response: ResponseBuilder, headers: &[ResponseHeader]) -> ResponseBuilder {
-    headers.iter().fold(response, |response, header| response.header_ref(header.as_str(), header.reference()))
+    headers.iter().fold(response, |response, header| {
+        response.header_ref(header.as_str(), header.reference())
+    })
 }
 
 /// The 202 that replaces 409 `IdempotencyKeyInProgress` for a client that asks for it.
 fn in_progress(schemas: &mut Schemas) -> ResponseBuilder {
     let schema = schemas.named("InProgress", |_| {
         let fields = [
-            ("status", one_of(&["processing"], "Always `processing`.").into()),
+            (
+                "status",
+                one_of(&["processing"], "Always `processing`.").into(),
+            ),
             ("operationId", operation_id().into()),
             ("links", links(&["operation"]).into()),
         ];
         object("Another request with this key is in progress.", fields)
     });
-    let example =
-        json!({ "status": "processing", "operationId": OPERATION_ID, "links": { "operation": OPERATION_PATH } });
+    let example = json!({ "status": "processing", "operationId": OPERATION_ID, "links": { "operation": OPERATION_PATH } });
     let response = ResponseBuilder::new()
         .description(
             "Only with `Prefer: respond-async`: another request with this key is still in progress. It is **not \
@@ -177,30 +242,52 @@ fn in_progress(schemas: &mut Schemas) -> ResponseBuilder {
 /// An example of `code`, serialized by the same function as a real error.
 fn example(code: Code) -> Value {
     let entry = code.entry();
-    let has_key = entry.storage == Storage::Stored && entry.status != 404 || KEY_CONFLICTS.contains(&code);
-    let problem = Problem { after_seconds: has_retry_after(code).then_some(1), ..sample(code) };
-    serde_json::from_str(&problem.body(TRACE_ID, has_key.then_some(KEY))).expect("a problem is valid JSON")
+    let has_key =
+        entry.storage == Storage::Stored && entry.status != 404 || KEY_CONFLICTS.contains(&code);
+    let problem = Problem {
+        after_seconds: has_retry_after(code).then_some(1),
+        ..sample(code)
+    };
+    serde_json::from_str(&problem.body(TRACE_ID, has_key.then_some(KEY)))
+        .expect("a problem is valid JSON")
 }
 
 fn sample(code: Code) -> Problem {
     let generic = Problem::new(code, format!("{}.", code.entry().title));
-    let result_links = |rel| Links::default().with(rel, ORDER_PATH).with("operation", OPERATION_PATH);
+    let result_links = |rel| {
+        Links::default()
+            .with(rel, ORDER_PATH)
+            .with("operation", OPERATION_PATH)
+    };
     match code {
         Code::InvalidRequest => Problem::invalid(vec![
             Violation::new("/currency", code::REQUIRED, "`currency` is required."),
-            Violation::new("/items/0/qty", code::TOO_SMALL, "This must be greater than 0."),
+            Violation::new(
+                "/items/0/qty",
+                code::TOO_SMALL,
+                "This must be greater than 0.",
+            ),
         ]),
         Code::Forbidden => Problem::new(code, "The API key lacks the scope 'orders:write'."),
-        Code::IdempotencyKeyConflict => {
-            Problem { details: vec![difference::differs("items")], links: result_links("self"), ..generic }
-        }
-        Code::IdempotencyKeyInProgress => {
-            Problem { links: Links::default().with("operation", OPERATION_PATH), ..generic }
-        }
-        Code::IdempotencyKeyExpired => {
-            Problem { order_id: Some(ORDER_ID.into()), links: result_links("self"), ..generic }
-        }
-        Code::DuplicateOrder => Problem { order_id: Some(ORDER_ID.into()), links: result_links("order"), ..generic },
+        Code::IdempotencyKeyConflict => Problem {
+            details: vec![difference::differs("items")],
+            links: result_links("self"),
+            ..generic
+        },
+        Code::IdempotencyKeyInProgress => Problem {
+            links: Links::default().with("operation", OPERATION_PATH),
+            ..generic
+        },
+        Code::IdempotencyKeyExpired => Problem {
+            order_id: Some(ORDER_ID.into()),
+            links: result_links("self"),
+            ..generic
+        },
+        Code::DuplicateOrder => Problem {
+            order_id: Some(ORDER_ID.into()),
+            links: result_links("order"),
+            ..generic
+        },
         _ => generic,
     }
 }
@@ -213,31 +300,56 @@ fn problem_schema(detail: Ref) -> ObjectBuilder {
         "All validation errors of the body or the query, or the fields that differ in a key conflict.",
     ));
     let required = [
-        ("type", text("The error code as a URN.").pattern(Some("^urn:order-service:problem:[A-Za-z]+$")).into()),
-        ("title", text("A summary that is the same for every occurrence of the code.").into()),
-        ("status", integer("The HTTP status code.").minimum(Some(400)).maximum(Some(599)).into()),
+        (
+            "type",
+            text("The error code as a URN.")
+                .pattern(Some("^urn:order-service:problem:[A-Za-z]+$"))
+                .into(),
+        ),
+        (
+            "title",
+            text("A summary that is the same for every occurrence of the code.").into(),
+        ),
+        (
+            "status",
+            integer("The HTTP status code.")
+                .minimum(Some(400))
+                .maximum(Some(599))
+                .into(),
+        ),
         ("detail", text("What went wrong with this request.").into()),
         ("error", open_enum(&codes, error).into()),
         ("message", text("What to do next.").into()),
     ];
-    object("An error (RFC 9457). Branch on `error`; `detail` and `message` are for display.", required)
-        .property("details", details)
-        .property("traceId", text(trace_id).pattern(Some("^[0-9a-f]{32}$")))
-        .property("retry", retry_schema())
-        .property("idempotencyKey", text("The request's idempotency key."))
-        .property("orderId", text("The order concerned."))
-        .property("links", links(&[]))
-        .required("traceId")
-        .required("retry")
+    object(
+        "An error (RFC 9457). Branch on `error`; `detail` and `message` are for display.",
+        required,
+    )
+    .property("details", details)
+    .property("traceId", text(trace_id).pattern(Some("^[0-9a-f]{32}$")))
+    .property("retry", retry_schema())
+    .property("idempotencyKey", text("The request's idempotency key."))
+    .property("orderId", text("The order concerned."))
+    .property("links", links(&[]))
+    .required("traceId")
+    .required("retry")
 }
 
 fn retry_schema() -> ObjectBuilder {
-    let boolean = |doc: &str| ObjectBuilder::new().schema_type(Type::Boolean).description(Some(doc)).into();
+    let boolean = |doc: &str| {
+        ObjectBuilder::new()
+            .schema_type(Type::Boolean)
+            .description(Some(doc))
+            .into()
+    };
     let seconds = integer("Seconds to wait before retrying, or `null` if unspecified.")
         .schema_type(SchemaType::Array(vec![Type::Integer, Type::Null]));
     let fields = [
         ("advised", boolean("Whether to retry the same request.")),
-        ("sameKey", boolean("Whether the retry must use the same idempotency key.")),
+        (
+            "sameKey",
+            boolean("Whether the retry must use the same idempotency key."),
+        ),
         ("afterSeconds", seconds.into()),
     ];
     object("Whether and when to retry.", fields)
@@ -245,7 +357,10 @@ fn retry_schema() -> ObjectBuilder {
 
 fn detail_schema() -> ObjectBuilder {
     let pointer = "A JSON Pointer (RFC 6901) to the field or the query parameter. Empty means the whole request.";
-    let codes = format!("A stable code for the violated rule. For bodies: {}.", code::ALL.join(", "));
+    let codes = format!(
+        "A stable code for the violated rule. For bodies: {}.",
+        code::ALL.join(", ")
+    );
     let fields = [
         ("pointer", text(pointer).into()),
         ("code", text(&codes).into()),

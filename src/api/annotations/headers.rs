@@ -25,7 +25,9 @@ impl IntoParams for IdempotencyHeaders {
             N seconds, up to the server's limit. `respond-async` returns 202 instead of 409 after the wait.";
         let key = request_header("Idempotency-Key", key, Some(key::PATTERN));
         vec![
-            key.required(Required::True).example(Some(json!(examples::KEY))).build(),
+            key.required(Required::True)
+                .example(Some(json!(examples::KEY)))
+                .build(),
             request_header("Prefer", prefer, None).build(),
         ]
     }
@@ -53,7 +55,11 @@ pub fn request_header(name: &str, description: &str, pattern: Option<&str>) -> P
         .parameter_in(ParameterIn::Header)
         .required(Required::False)
         .description(Some(description))
-        .schema(Some(ObjectBuilder::new().schema_type(Type::String).pattern(pattern)))
+        .schema(Some(
+            ObjectBuilder::new()
+                .schema_type(Type::String)
+                .pattern(pattern),
+        ))
 }
 
 /// A response header that is defined once, in `components.headers`.
@@ -71,10 +77,19 @@ pub enum ResponseHeader {
 
 impl ResponseHeader {
     /// The headers of every stored response, whether a success or a rejection.
-    pub const OF_STORED_RESPONSE: [ResponseHeader; 4] =
-        [Self::IdempotencyKey, Self::IdempotentReplayed, Self::IdempotencyExpires, Self::PreferenceApplied];
+    pub const OF_STORED_RESPONSE: [ResponseHeader; 4] = [
+        Self::IdempotencyKey,
+        Self::IdempotentReplayed,
+        Self::IdempotencyExpires,
+        Self::PreferenceApplied,
+    ];
 
-    const OTHERS: [ResponseHeader; 4] = [Self::Location, Self::RetryAfter, Self::TraceId, Self::WwwAuthenticate];
+    const OTHERS: [ResponseHeader; 4] = [
+        Self::Location,
+        Self::RetryAfter,
+        Self::TraceId,
+        Self::WwwAuthenticate,
+    ];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -96,9 +111,11 @@ impl ResponseHeader {
     fn component(self) -> Header {
         let string = ObjectBuilder::new().schema_type(Type::String);
         let (schema, description, example) = match self {
-            Self::IdempotencyKey => {
-                (string.max_length(Some(key::MAX_LENGTH)), "The request's key, without quotes.", json!(examples::KEY))
-            }
+            Self::IdempotencyKey => (
+                string.max_length(Some(key::MAX_LENGTH)),
+                "The request's key, without quotes.",
+                json!(examples::KEY),
+            ),
             Self::IdempotentReplayed => (
                 ObjectBuilder::new().schema_type(Type::Boolean),
                 "`true` if this is the stored response of an earlier request.",
@@ -109,11 +126,15 @@ impl ResponseHeader {
                 "When the TTL ends (HTTP date). While the operation is not final: now plus the TTL.",
                 json!("Wed, 09 Dec 2026 08:15:31 GMT"),
             ),
-            Self::Location => {
-                (string.pattern(Some("^/")), "The path of the created resource.", json!(examples::ORDER_PATH))
-            }
+            Self::Location => (
+                string.pattern(Some("^/")),
+                "The path of the created resource.",
+                json!(examples::ORDER_PATH),
+            ),
             Self::RetryAfter => (
-                ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0)),
+                ObjectBuilder::new()
+                    .schema_type(Type::Integer)
+                    .minimum(Some(0)),
                 "Seconds to wait before retrying with the same key.",
                 json!(1),
             ),
@@ -122,18 +143,37 @@ impl ResponseHeader {
                 "The W3C trace id of this request. A replay has its own.",
                 json!(examples::TRACE_ID),
             ),
-            Self::WwwAuthenticate => (string, "The bearer challenge (RFC 6750).", json!("Bearer realm=\"orders\"")),
-            Self::PreferenceApplied => (string, "The preferences that were honoured (RFC 7240).", json!("wait=5")),
+            Self::WwwAuthenticate => (
+                string,
+                "The bearer challenge (RFC 6750).",
+                json!("Bearer realm=\"orders\""),
+            ),
+            Self::PreferenceApplied => (
+                string,
+                "The preferences that were honoured (RFC 7240).",
+                json!("wait=5"),
+            ),
         };
-        HeaderBuilder::new().description(Some(description)).schema(Some(schema)).example(Some(example)).build()
+        HeaderBuilder::new()
+            .description(Some(description))
+            .schema(Some(schema))
+            .example(Some(example))
+            .build()
     }
 }
 
 pub fn add_components(components: &mut Components) {
     for parameter in IdempotencyHeaders::into_params(|| None) {
-        components.parameters.insert(parameter.name.clone(), RefOr::T(parameter));
+        components
+            .parameters
+            .insert(parameter.name.clone(), RefOr::T(parameter));
     }
-    for header in ResponseHeader::OF_STORED_RESPONSE.into_iter().chain(ResponseHeader::OTHERS) {
-        components.headers.insert(header.as_str().to_owned(), RefOr::T(header.component()));
+    for header in ResponseHeader::OF_STORED_RESPONSE
+        .into_iter()
+        .chain(ResponseHeader::OTHERS)
+    {
+        components
+            .headers
+            .insert(header.as_str().to_owned(), RefOr::T(header.component()));
     }
 }

@@ -93,19 +93,37 @@ impl Schemas {
     /// lost.
     pub fn input_object(&mut self, table: &Object) -> ObjectBuilder {
         let closed = Some(AdditionalProperties::FreeForm(false));
-        let object = ObjectBuilder::new().schema_type(Type::Object).additional_properties(closed);
-        table.fields.iter().fold(object, |object, field| self.field(object, field, Form::Input))
+        let object = ObjectBuilder::new()
+            .schema_type(Type::Object)
+            .additional_properties(closed);
+        table.fields.iter().fold(object, |object, field| {
+            self.field(object, field, Form::Input)
+        })
     }
 
     /// Adds the normalized fields of `table` to `object`, except those in `omitted`. The object
     /// stays open, because later releases may add response fields.
-    pub fn add_fields(&mut self, object: ObjectBuilder, table: &Object, omitted: &[&str]) -> ObjectBuilder {
-        let fields = table.fields.iter().filter(|field| !omitted.contains(&field.name));
-        fields.fold(object, |object, field| self.field(object, field, Form::Output))
+    pub fn add_fields(
+        &mut self,
+        object: ObjectBuilder,
+        table: &Object,
+        omitted: &[&str],
+    ) -> ObjectBuilder {
+        let fields = table
+            .fields
+            .iter()
+            .filter(|field| !omitted.contains(&field.name));
+        fields.fold(object, |object, field| {
+            self.field(object, field, Form::Output)
+        })
     }
 
     /// The schema of a response struct `T` into which the fields of `table` are flattened.
-    pub fn flattened<T: PartialSchema>(&mut self, table: &Object, omitted: &[&str]) -> ObjectBuilder {
+    pub fn flattened<T: PartialSchema>(
+        &mut self,
+        table: &Object,
+        omitted: &[&str],
+    ) -> ObjectBuilder {
         self.add_fields(of_struct::<T>(), table, omitted)
     }
 
@@ -115,15 +133,23 @@ impl Schemas {
 
     /// A reference to the schema of `table` in a response.
     pub fn output(&mut self, table: &Object) -> Ref {
-        self.named(table.name, |schemas| schemas.add_fields(ObjectBuilder::new(), table, &[]))
+        self.named(table.name, |schemas| {
+            schemas.add_fields(ObjectBuilder::new(), table, &[])
+        })
     }
 
     fn field(&mut self, object: ObjectBuilder, field: &FieldSchema, form: Form) -> ObjectBuilder {
         // In a request, `null` is the same as absent.
         let nullable = form == Form::Input && field.presence != Presence::Required;
-        let shape = Shape { form, nullable, doc: Some(field.doc) };
+        let shape = Shape {
+            form,
+            nullable,
+            doc: Some(field.doc),
+        };
         let default = match field.presence {
-            Presence::Default(text) if form == Form::Input => to_value(field.kind.default_value(text)).ok(),
+            Presence::Default(text) if form == Form::Input => {
+                to_value(field.kind.default_value(text)).ok()
+            }
             _ => None,
         };
         let object = object.property(field.name, self.kind(&field.kind, shape, default));
@@ -131,13 +157,21 @@ impl Schemas {
             Form::Input => field.presence == Presence::Required,
             Form::Output => field.presence != Presence::Optional,
         };
-        if required { object.required(field.name) } else { object }
+        if required {
+            object.required(field.name)
+        } else {
+            object
+        }
     }
 
     fn kind(&mut self, kind: &Kind, shape: Shape, default: Option<Value>) -> RefOr<Schema> {
         match kind {
             Kind::List { of, min, max } => {
-                let element = Shape { nullable: false, doc: None, ..shape };
+                let element = Shape {
+                    nullable: false,
+                    doc: None,
+                    ..shape
+                };
                 let list = ArrayBuilder::new()
                     .schema_type(shape.typed(Type::Array))
                     .description(shape.doc)
@@ -147,11 +181,18 @@ impl Schemas {
                 Schema::Array(list.build()).into()
             }
             Kind::Object(table) => {
-                let reference = if shape.form == Form::Input { self.input(table) } else { self.output(table) };
+                let reference = if shape.form == Form::Input {
+                    self.input(table)
+                } else {
+                    self.output(table)
+                };
                 shape.reference(reference)
             }
             Kind::FreeForm { max_bytes } => {
-                let doc = format!("{} At most {max_bytes} bytes of compact JSON.", shape.doc.unwrap_or_default());
+                let doc = format!(
+                    "{} At most {max_bytes} bytes of compact JSON.",
+                    shape.doc.unwrap_or_default()
+                );
                 ObjectBuilder::new()
                     .schema_type(shape.typed(Type::Object))
                     .description(Some(doc))
@@ -165,7 +206,9 @@ impl Schemas {
 
 /// The derived schema of a struct, to add fields to.
 pub fn of_struct<T: PartialSchema>() -> ObjectBuilder {
-    let RefOr::T(Schema::Object(object)) = T::schema() else { unreachable!("a struct has an object schema") };
+    let RefOr::T(Schema::Object(object)) = T::schema() else {
+        unreachable!("a struct has an object schema")
+    };
     object.into()
 }
 
@@ -186,39 +229,66 @@ impl Shape {
         if self.nullable {
             types.push(Type::Null);
         }
-        if let [one] = types.as_slice() { one.clone().into() } else { SchemaType::Array(types) }
+        if let [one] = types.as_slice() {
+            one.clone().into()
+        } else {
+            SchemaType::Array(types)
+        }
     }
 
     fn reference(self, mut reference: Ref) -> RefOr<Schema> {
         if self.nullable {
             let null = ObjectBuilder::new().schema_type(Type::Null);
-            return OneOfBuilder::new().description(self.doc).item(reference).item(null).into();
+            return OneOfBuilder::new()
+                .description(self.doc)
+                .item(reference)
+                .item(null)
+                .into();
         }
-        self.doc.unwrap_or_default().clone_into(&mut reference.description);
+        self.doc
+            .unwrap_or_default()
+            .clone_into(&mut reference.description);
         reference.into()
     }
 }
 
 fn scalar(kind: &Kind, shape: Shape) -> ObjectBuilder {
-    let text = ObjectBuilder::new().schema_type(shape.typed(Type::String)).description(shape.doc);
+    let text = ObjectBuilder::new()
+        .schema_type(shape.typed(Type::String))
+        .description(shape.doc);
     let is_input = shape.form == Form::Input;
     match kind {
-        Kind::Text { min, max } => text.min_length(Some(*min).filter(|min| *min > 0)).max_length(Some(*max)),
+        Kind::Text { min, max } => text
+            .min_length(Some(*min).filter(|min| *min > 0))
+            .max_length(Some(*max)),
         Kind::Token(tokens) if !is_input => open_enum(tokens, shape.doc.unwrap_or_default()),
         Kind::Token(tokens) => {
             let null = shape.nullable.then_some(Value::Null);
-            text.enum_values(Some(tokens.iter().map(|token| Value::from(*token)).chain(null)))
+            text.enum_values(Some(
+                tokens.iter().map(|token| Value::from(*token)).chain(null),
+            ))
         }
-        Kind::Decimal(rule) if is_input => {
-            decimal(text.schema_type(shape.one_of_types(vec![Type::Number, Type::String])), *rule)
-        }
+        Kind::Decimal(rule) if is_input => decimal(
+            text.schema_type(shape.one_of_types(vec![Type::Number, Type::String])),
+            *rule,
+        ),
         Kind::Decimal(_) => text.pattern(Some(OUTPUT_DECIMAL)),
-        Kind::Currency => text.pattern(Some(if is_input { "^[A-Za-z]{3}$" } else { "^[A-Z]{3}$" })),
-        Kind::Country => text.pattern(Some(if is_input { "^[A-Za-z]{2}$" } else { "^[A-Z]{2}$" })),
+        Kind::Currency => text.pattern(Some(if is_input {
+            "^[A-Za-z]{3}$"
+        } else {
+            "^[A-Z]{3}$"
+        })),
+        Kind::Country => text.pattern(Some(if is_input {
+            "^[A-Za-z]{2}$"
+        } else {
+            "^[A-Z]{2}$"
+        })),
         Kind::Instant => text.format(Some(SchemaFormat::KnownFormat(KnownFormat::DateTime))),
         Kind::Unit => text.pattern(Some("^[A-Z0-9]{1,3}$")),
         Kind::Bool => text.schema_type(shape.typed(Type::Boolean)),
-        Kind::List { .. } | Kind::Object(_) | Kind::FreeForm { .. } => unreachable!("containers are not scalars"),
+        Kind::List { .. } | Kind::Object(_) | Kind::FreeForm { .. } => {
+            unreachable!("containers are not scalars")
+        }
     }
 }
 
@@ -228,7 +298,11 @@ const OUTPUT_DECIMAL: &str = r"^-?(?:0|[1-9][0-9]*)(?:\.[0-9]*[1-9])?$";
 /// Adds the limits of a decimal: bounds for numbers, and for strings a pattern that allows extra
 /// leading and trailing zeros.
 fn decimal(schema: ObjectBuilder, rule: DecimalRule) -> ObjectBuilder {
-    let DecimalRule { whole_digits, fraction_digits, sign } = rule;
+    let DecimalRule {
+        whole_digits,
+        fraction_digits,
+        sign,
+    } = rule;
     let bound = 10_i64.pow(u32::try_from(whole_digits).unwrap_or(u32::MAX));
     let fraction = match fraction_digits {
         0 => r"(?:\.0+)?".to_owned(),
@@ -243,14 +317,16 @@ fn decimal(schema: ObjectBuilder, rule: DecimalRule) -> ObjectBuilder {
                 0 => String::new(),
                 digits => format!(r"|0\.[0-9]{{0,{}}}[1-9]0*", digits - 1),
             };
-            schema
-                .exclusive_minimum(Some(0))
-                .pattern(Some(format!("^0*(?:[1-9][0-9]{{0,{more}}}{fraction}{below_one})$")))
+            schema.exclusive_minimum(Some(0)).pattern(Some(format!(
+                "^0*(?:[1-9][0-9]{{0,{more}}}{fraction}{below_one})$"
+            )))
         }
-        Sign::NotNegative => schema.minimum(Some(0)).pattern(Some(format!("^0*[0-9]{{1,{whole_digits}}}{fraction}$"))),
-        Sign::Any => {
-            schema.exclusive_minimum(Some(-bound)).pattern(Some(format!("^-?0*[0-9]{{1,{whole_digits}}}{fraction}$")))
-        }
+        Sign::NotNegative => schema
+            .minimum(Some(0))
+            .pattern(Some(format!("^0*[0-9]{{1,{whole_digits}}}{fraction}$"))),
+        Sign::Any => schema
+            .exclusive_minimum(Some(-bound))
+            .pattern(Some(format!("^-?0*[0-9]{{1,{whole_digits}}}{fraction}$"))),
     }
 }
 
@@ -262,12 +338,18 @@ pub fn input_name(table: &Object) -> String {
 /// The success response of a command, with the resource's id in `id_field`.
 pub fn command_response(id_field: &str) -> ObjectBuilder {
     let fields = [
-        ("status", text("The status of the resource when the command committed.").into()),
+        (
+            "status",
+            text("The status of the resource when the command committed.").into(),
+        ),
         (id_field, text("The id of the resource.").into()),
         ("operationId", operation_id().into()),
         ("links", links(&["self", "operation"]).into()),
     ];
-    object("The stored result of a command. Follow `links.self` for the current state.", fields)
+    object(
+        "The stored result of a command. Follow `links.self` for the current state.",
+        fields,
+    )
 }
 
 /// A function for `#[schema(schema_with = ...)]`, where the Rust type says too little about a
@@ -276,13 +358,19 @@ pub type SchemaFn = fn() -> ObjectBuilder;
 
 /// An object whose fields are all required.
 pub fn object<const N: usize>(doc: &str, fields: [(&str, RefOr<Schema>); N]) -> ObjectBuilder {
-    let object = ObjectBuilder::new().schema_type(Type::Object).description(Some(doc));
-    fields.into_iter().fold(object, |object, (name, schema)| object.property(name, schema).required(name))
+    let object = ObjectBuilder::new()
+        .schema_type(Type::Object)
+        .description(Some(doc));
+    fields.into_iter().fold(object, |object, (name, schema)| {
+        object.property(name, schema).required(name)
+    })
 }
 
 /// A string.
 pub fn text(doc: &str) -> ObjectBuilder {
-    ObjectBuilder::new().schema_type(Type::String).description(Some(doc))
+    ObjectBuilder::new()
+        .schema_type(Type::String)
+        .description(Some(doc))
 }
 
 /// A string enumeration that never grows. Generated clients reject any other value.
@@ -292,8 +380,15 @@ pub fn one_of(values: &[&str], doc: &str) -> ObjectBuilder {
 
 /// A string enumeration to which later releases may add values. Generated clients see a string.
 pub fn open_enum(values: &[&str], doc: &str) -> ObjectBuilder {
-    let doc = format!("{doc} Later releases may add values to these: `{}`.", values.join("`, `"));
-    text(&doc).extensions(Some(ExtensionsBuilder::new().add("x-extensible-enum", values).build()))
+    let doc = format!(
+        "{doc} Later releases may add values to these: `{}`.",
+        values.join("`, `")
+    );
+    text(&doc).extensions(Some(
+        ExtensionsBuilder::new()
+            .add("x-extensible-enum", values)
+            .build(),
+    ))
 }
 
 /// An [`open_enum`] that also allows `null`.
@@ -318,7 +413,10 @@ pub fn decimal_text(doc: &str) -> ObjectBuilder {
 
 /// A non-negative integer.
 pub fn integer(doc: &str) -> ObjectBuilder {
-    ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0)).description(Some(doc))
+    ObjectBuilder::new()
+        .schema_type(Type::Integer)
+        .minimum(Some(0))
+        .description(Some(doc))
 }
 
 /// The id of an operation.
@@ -328,10 +426,16 @@ pub fn operation_id() -> ObjectBuilder {
 
 /// A map of links, of which those in `required` are always present.
 pub fn links(required: &[&str]) -> ObjectBuilder {
-    let path = || ObjectBuilder::new().schema_type(Type::String).pattern(Some("^/"));
+    let path = || {
+        ObjectBuilder::new()
+            .schema_type(Type::String)
+            .pattern(Some("^/"))
+    };
     let links = ObjectBuilder::new()
         .schema_type(Type::Object)
         .description(Some("Absolute paths of related resources."))
         .additional_properties(Some(Schema::from(path().build())));
-    required.iter().fold(links, |links, name| links.property(*name, path()).required(*name))
+    required.iter().fold(links, |links, name| {
+        links.property(*name, path()).required(*name)
+    })
 }

@@ -39,7 +39,11 @@ struct Notes {
 impl RequestNotes {
     /// The notes of this request. They are discarded if the trace middleware is not installed.
     pub fn of(request: &HttpRequest) -> RequestNotes {
-        request.extensions().get::<RequestNotes>().cloned().unwrap_or_default()
+        request
+            .extensions()
+            .get::<RequestNotes>()
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Records the authenticated tenant and client.
@@ -84,17 +88,36 @@ pub(in crate::api) struct AccessLogEntry {
 }
 
 impl AccessLogEntry {
-    pub(in crate::api) fn begin(request: &ServiceRequest, trace_id: TraceId, notes: RequestNotes) -> AccessLogEntry {
+    pub(in crate::api) fn begin(
+        request: &ServiceRequest,
+        trace_id: TraceId,
+        notes: RequestNotes,
+    ) -> AccessLogEntry {
         let metrics = request.app_data::<web::Data<Metrics>>().cloned();
         let method = known_method(request.method());
         // Probes arrive every few seconds, and would drown the other requests.
         let (span, level) = if matches!(request.path(), "/healthz" | "/readyz") {
             (Span::default(), log::Level::Debug)
         } else {
-            let parent = request.headers().get("traceparent").and_then(|value| value.to_str().ok());
-            (Span::start(method, SpanKind::Server, trace_id.as_str(), parent), log::Level::Info)
+            let parent = request
+                .headers()
+                .get("traceparent")
+                .and_then(|value| value.to_str().ok());
+            (
+                Span::start(method, SpanKind::Server, trace_id.as_str(), parent),
+                log::Level::Info,
+            )
         };
-        AccessLogEntry { started: Instant::now(), trace_id, method, notes, metrics, span, level, finished: false }
+        AccessLogEntry {
+            started: Instant::now(),
+            trace_id,
+            method,
+            notes,
+            metrics,
+            span,
+            level,
+            finished: false,
+        }
     }
 
     /// The `traceparent` of the request's span. `None` if it has none.
@@ -111,7 +134,8 @@ impl AccessLogEntry {
         self.finished = true;
         let elapsed = self.started.elapsed();
         let notes = self.notes.0.borrow();
-        let server_error = (notes.command.is_some() && (500..600).contains(&status)).then_some(CommandOutcome::Error);
+        let server_error = (notes.command.is_some() && (500..600).contains(&status))
+            .then_some(CommandOutcome::Error);
         let outcome = notes.outcome.or(server_error);
         if let Some(metrics) = &self.metrics {
             metrics.count_request(self.method, route, status, elapsed);
@@ -122,7 +146,14 @@ impl AccessLogEntry {
                 metrics.count_replay(remaining, ttl);
             }
         }
-        describe_span(&mut self.span, self.method, route, status, notes.tenant.as_deref(), outcome);
+        describe_span(
+            &mut self.span,
+            self.method,
+            route,
+            status,
+            notes.tenant.as_deref(),
+            outcome,
+        );
         log::log!(
             target: ACCESS_LOG,
             self.level,
@@ -178,5 +209,8 @@ impl Drop for AccessLogEntry {
 /// Maps non-standard methods to one label, to bound the cardinality of the metrics.
 fn known_method(method: &Method) -> &'static str {
     let known = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
-    known.into_iter().find(|known| *known == method.as_str()).unwrap_or("other")
+    known
+        .into_iter()
+        .find(|known| *known == method.as_str())
+        .unwrap_or("other")
 }

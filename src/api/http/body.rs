@@ -52,8 +52,12 @@ pub async fn read_any(
     }
     let mut deadline = Instant::now() + timeout;
     let mut body = BytesMut::new();
-    while let Some(chunk) = timeout_at(deadline, payload.next()).await.map_err(|_| too_slow(timeout))? {
-        let chunk = chunk.map_err(|_| Problem::new(Code::MalformedRequest, "The request body is incomplete."))?;
+    while let Some(chunk) = timeout_at(deadline, payload.next())
+        .await
+        .map_err(|_| too_slow(timeout))?
+    {
+        let chunk = chunk
+            .map_err(|_| Problem::new(Code::MalformedRequest, "The request body is incomplete."))?;
         let length = body.len() + chunk.len();
         if length > limit {
             return Err(too_large(limit));
@@ -71,7 +75,11 @@ pub async fn read_any(
 
 fn require_json(request: &HttpRequest) -> Result<(), Problem> {
     let unsupported = |detail| Err(Problem::new(Code::UnsupportedMediaType, detail));
-    if !request.headers().get_all(CONTENT_ENCODING).all(|value| value.as_bytes().eq_ignore_ascii_case(b"identity")) {
+    if !request
+        .headers()
+        .get_all(CONTENT_ENCODING)
+        .all(|value| value.as_bytes().eq_ignore_ascii_case(b"identity"))
+    {
         return unsupported("The body has a Content-Encoding.");
     }
     if request.headers().get_all(CONTENT_TYPE).count() > 1 {
@@ -84,7 +92,11 @@ fn require_json(request: &HttpRequest) -> Result<(), Problem> {
             unsupported("The Content-Type is not application/json.")
         }
         // JSON is UTF-8 (RFC 8259, section 8.1); a body in another charset would be misread.
-        Ok(Some(media_type)) if media_type.get_param("charset").is_some_and(|charset| charset != "utf-8") => {
+        Ok(Some(media_type))
+            if media_type
+                .get_param("charset")
+                .is_some_and(|charset| charset != "utf-8") =>
+        {
             unsupported("The charset of the Content-Type is not utf-8.")
         }
         Ok(Some(_)) => Ok(()),
@@ -92,16 +104,31 @@ fn require_json(request: &HttpRequest) -> Result<(), Problem> {
 }
 
 fn declared_length(request: &HttpRequest) -> Option<usize> {
-    request.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+    request
+        .headers()
+        .get(CONTENT_LENGTH)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()
 }
 
 fn too_large(limit: usize) -> Problem {
-    Problem::new(Code::PayloadTooLarge, format!("The body has more than {limit} bytes."))
+    Problem::new(
+        Code::PayloadTooLarge,
+        format!("The body has more than {limit} bytes."),
+    )
 }
 
 fn too_slow(timeout: Duration) -> Problem {
-    let detail = format!("The body did not arrive within {}.", humantime::format_duration(timeout));
-    Problem { after_seconds: Some(1), ..Problem::new(Code::RequestTimeout, detail) }
+    let detail = format!(
+        "The body did not arrive within {}.",
+        humantime::format_duration(timeout)
+    );
+    Problem {
+        after_seconds: Some(1),
+        ..Problem::new(Code::RequestTimeout, detail)
+    }
 }
 
 #[cfg(test)]
@@ -119,7 +146,10 @@ mod tests {
     type Chunk = Result<Bytes, PayloadError>;
 
     fn of(chunks: &[&'static str]) -> impl Stream<Item = Chunk> + 'static {
-        let chunks: Vec<Chunk> = chunks.iter().map(|chunk| Ok(Bytes::from_static(chunk.as_bytes()))).collect();
+        let chunks: Vec<Chunk> = chunks
+            .iter()
+            .map(|chunk| Ok(Bytes::from_static(chunk.as_bytes())))
+            .collect();
         stream::iter(chunks)
     }
 
@@ -137,11 +167,23 @@ mod tests {
         for header in headers {
             request = request.append_header(*header);
         }
-        read(&request.to_http_request(), Box::pin(chunks), 10, Duration::from_millis(50)).await
+        read(
+            &request.to_http_request(),
+            Box::pin(chunks),
+            10,
+            Duration::from_millis(50),
+        )
+        .await
     }
 
-    async fn rejection(headers: &[(&str, &str)], chunks: impl Stream<Item = Chunk> + 'static) -> Code {
-        read_body(headers, chunks).await.expect_err("this body is rejected").code
+    async fn rejection(
+        headers: &[(&str, &str)],
+        chunks: impl Stream<Item = Chunk> + 'static,
+    ) -> Code {
+        read_body(headers, chunks)
+            .await
+            .expect_err("this body is rejected")
+            .code
     }
 
     const JSON: (&str, &str) = ("content-type", "application/json");
@@ -156,19 +198,39 @@ mod tests {
             "application/json;charset=\"UTF-8\"",
             "application/json; profile=x",
         ] {
-            let body = read_body(&[("content-type", media_type)], of(&["{\"a\":", "", " 1}"])).await;
+            let body =
+                read_body(&[("content-type", media_type)], of(&["{\"a\":", "", " 1}"])).await;
             assert_eq!(body.expect(media_type), "{\"a\": 1}");
         }
         let plain = [JSON, ("content-encoding", "Identity")];
-        assert_eq!(read_body(&plain, of(&["{}"])).await.expect("identity is none"), "{}");
+        assert_eq!(
+            read_body(&plain, of(&["{}"]))
+                .await
+                .expect("identity is none"),
+            "{}"
+        );
     }
 
     #[actix_web::test]
     async fn an_empty_body_may_have_any_media_type() {
         assert_eq!(read_body(&[], of(&[])).await.expect("an empty body"), "");
-        assert_eq!(read_body(&[("content-length", "0")], of(&[""])).await.expect("an empty body"), "");
-        for media_type in ["application/json", "text/plain;charset=UTF-8", "application/x-www-form-urlencoded"] {
-            assert_eq!(read_body(&[("content-type", media_type)], of(&[])).await.expect(media_type), "");
+        assert_eq!(
+            read_body(&[("content-length", "0")], of(&[""]))
+                .await
+                .expect("an empty body"),
+            ""
+        );
+        for media_type in [
+            "application/json",
+            "text/plain;charset=UTF-8",
+            "application/x-www-form-urlencoded",
+        ] {
+            assert_eq!(
+                read_body(&[("content-type", media_type)], of(&[]))
+                    .await
+                    .expect(media_type),
+                ""
+            );
         }
     }
 
@@ -188,39 +250,69 @@ mod tests {
             let code = rejection(&[("content-type", media_type), LENGTH], untouched()).await;
             assert_eq!(code, Code::UnsupportedMediaType, "{media_type}");
         }
-        assert_eq!(rejection(&[JSON, JSON, LENGTH], untouched()).await, Code::UnsupportedMediaType);
+        assert_eq!(
+            rejection(&[JSON, JSON, LENGTH], untouched()).await,
+            Code::UnsupportedMediaType
+        );
         for encoding in ["gzip", "br", "gzip, identity", ""] {
             let headers = [JSON, LENGTH, ("content-encoding", encoding)];
-            assert_eq!(rejection(&headers, untouched()).await, Code::UnsupportedMediaType, "{encoding}");
+            assert_eq!(
+                rejection(&headers, untouched()).await,
+                Code::UnsupportedMediaType,
+                "{encoding}"
+            );
         }
     }
 
     #[actix_web::test]
     async fn a_body_without_a_media_type_is_rejected() {
-        assert_eq!(rejection(&[("content-length", "2")], untouched()).await, Code::UnsupportedMediaType);
+        assert_eq!(
+            rejection(&[("content-length", "2")], untouched()).await,
+            Code::UnsupportedMediaType
+        );
         let chunked = of(&["", "x"]);
-        assert_eq!(rejection(&[("transfer-encoding", "chunked")], chunked).await, Code::UnsupportedMediaType);
+        assert_eq!(
+            rejection(&[("transfer-encoding", "chunked")], chunked).await,
+            Code::UnsupportedMediaType
+        );
     }
 
     #[actix_web::test]
     async fn a_body_that_is_declared_too_large_is_rejected_before_it_is_read() {
-        assert_eq!(rejection(&[JSON, ("content-length", "11")], untouched()).await, Code::PayloadTooLarge);
+        assert_eq!(
+            rejection(&[JSON, ("content-length", "11")], untouched()).await,
+            Code::PayloadTooLarge
+        );
         let huge = ("content-length", "18446744073709551615");
-        assert_eq!(rejection(&[JSON, huge], untouched()).await, Code::PayloadTooLarge);
+        assert_eq!(
+            rejection(&[JSON, huge], untouched()).await,
+            Code::PayloadTooLarge
+        );
     }
 
     #[actix_web::test]
     async fn a_chunked_body_is_rejected_with_the_first_byte_too_many() {
-        assert_eq!(read_body(&[JSON], of(&["12345", "67890"])).await.expect("the limit is allowed"), "1234567890");
+        assert_eq!(
+            read_body(&[JSON], of(&["12345", "67890"]))
+                .await
+                .expect("the limit is allowed"),
+            "1234567890"
+        );
         let too_large = of(&["12345", "67890", "1"]).chain(untouched());
         assert_eq!(rejection(&[JSON], too_large).await, Code::PayloadTooLarge);
-        assert_eq!(rejection(&[JSON], of(&["12345678901"])).await, Code::PayloadTooLarge);
+        assert_eq!(
+            rejection(&[JSON], of(&["12345678901"])).await,
+            Code::PayloadTooLarge
+        );
     }
 
     #[actix_web::test]
     async fn the_media_type_is_checked_before_the_length() {
         let headers = [("content-type", "text/plain"), ("content-length", "11")];
-        assert_eq!(rejection(&headers, untouched()).await, Code::UnsupportedMediaType);
+        assert_eq!(
+            rejection(&headers, untouched()).await,
+            Code::UnsupportedMediaType
+        );
     }
 
     #[actix_web::test]
@@ -232,7 +324,8 @@ mod tests {
     #[actix_web::test]
     async fn a_slow_drip_does_not_extend_the_deadline() {
         let mut ticks = tokio::time::interval(Duration::from_millis(20));
-        let dripping = stream::poll_fn(move |cx| ticks.poll_tick(cx).map(|_| Some(Ok(Bytes::new()))));
+        let dripping =
+            stream::poll_fn(move |cx| ticks.poll_tick(cx).map(|_| Some(Ok(Bytes::new()))));
         assert_eq!(rejection(&[JSON], dripping).await, Code::RequestTimeout);
     }
 

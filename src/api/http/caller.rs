@@ -25,7 +25,9 @@ impl Caller {
     pub async fn authenticate(request: &HttpRequest) -> Result<Caller, Problem> {
         let key_hash = api_key::hash(bearer_token(request)?);
         let service = &AppState::of(request).service;
-        let principal = service.authenticate(&key_hash, TraceId::of(request).as_str()).await?;
+        let principal = service
+            .authenticate(&key_hash, TraceId::of(request).as_str())
+            .await?;
         admit_caller(request, &principal)?;
         accept::check(request)?;
         Ok(Caller(principal))
@@ -59,9 +61,13 @@ pub fn admit_caller(request: &HttpRequest, principal: &Principal) -> Result<(), 
 fn bearer_token(request: &HttpRequest) -> Result<&str, Problem> {
     let reject = |detail: &str| Problem::new(Code::Unauthenticated, detail);
     let mut values = request.headers().get_all(AUTHORIZATION);
-    let value = values.next().ok_or_else(|| reject("The request has no Authorization header."))?;
+    let value = values
+        .next()
+        .ok_or_else(|| reject("The request has no Authorization header."))?;
     if values.next().is_some() {
-        return Err(reject("The request has more than one Authorization header."));
+        return Err(reject(
+            "The request has more than one Authorization header.",
+        ));
     }
     value
         .to_str()

@@ -16,7 +16,11 @@ use crate::problem::{Code, Problem};
 pub const PROBLEM_JSON: &str = "application/problem+json";
 
 /// The response for `problem`. `idempotency_key` is the request's key, if it had a valid one.
-pub fn problem_response(request: &HttpRequest, problem: &Problem, idempotency_key: Option<&str>) -> HttpResponse {
+pub fn problem_response(
+    request: &HttpRequest,
+    problem: &Problem,
+    idempotency_key: Option<&str>,
+) -> HttpResponse {
     write(problem, TraceId::of(request).as_str(), idempotency_key)
 }
 
@@ -37,13 +41,21 @@ pub struct ApiError {
 
 impl From<Problem> for ApiError {
     fn from(problem: Problem) -> ApiError {
-        ApiError { problem: Box::new(problem), idempotency_key: None }
+        ApiError {
+            problem: Box::new(problem),
+            idempotency_key: None,
+        }
     }
 }
 
 impl fmt::Display for ApiError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.problem.code.entry().name, self.problem.detail)
+        write!(
+            f,
+            "{}: {}",
+            self.problem.code.entry().name,
+            self.problem.detail
+        )
     }
 }
 
@@ -53,7 +65,11 @@ impl ResponseError for ApiError {
     }
 
     fn error_response(&self) -> HttpResponse {
-        write(&self.problem, TraceId::NONE, self.idempotency_key.as_deref())
+        write(
+            &self.problem,
+            TraceId::NONE,
+            self.idempotency_key.as_deref(),
+        )
     }
 }
 
@@ -61,14 +77,24 @@ impl ResponseError for ApiError {
 /// client's input; otherwise it is logged.
 pub(in crate::api) fn error_response(error: &Error, trace_id: &TraceId) -> HttpResponse {
     if let Some(api_error) = error.as_error::<ApiError>() {
-        return write(&api_error.problem, trace_id.as_str(), api_error.idempotency_key.as_deref());
+        return write(
+            &api_error.problem,
+            trace_id.as_str(),
+            api_error.idempotency_key.as_deref(),
+        );
     }
     let status = error.as_response_error().status_code();
     let problem = match status.as_u16() {
         404 => Problem::new(Code::RouteNotFound, "No route matches this path."),
         408 => Problem::new(Code::RequestTimeout, "The request did not arrive in time."),
-        413 => Problem::new(Code::PayloadTooLarge, "The body is larger than this path allows."),
-        415 => Problem::new(Code::UnsupportedMediaType, "The media type is not supported on this path."),
+        413 => Problem::new(
+            Code::PayloadTooLarge,
+            "The body is larger than this path allows.",
+        ),
+        415 => Problem::new(
+            Code::UnsupportedMediaType,
+            "The media type is not supported on this path.",
+        ),
         400..500 => Problem::new(Code::MalformedRequest, error.to_string()),
         _ => {
             log::error!(target: ERROR_LOG, trace_id:%, error:%; "internal error");
@@ -83,7 +109,9 @@ pub(in crate::api) fn finish_error<B: MessageBody + 'static>(
     response: ServiceResponse<B>,
     trace_id: &TraceId,
 ) -> ServiceResponse<BoxBody> {
-    let Some(error) = response.response().error() else { return response.map_into_boxed_body() };
+    let Some(error) = response.response().error() else {
+        return response.map_into_boxed_body();
+    };
     let finished = error_response(error, trace_id);
     response.map_body(|head, _| {
         head.status = finished.status();
@@ -126,7 +154,10 @@ mod tests {
     }
 
     fn header<'a>(response: &'a HttpResponse, name: &str) -> Option<&'a str> {
-        response.headers().get(name).map(|value| value.to_str().unwrap())
+        response
+            .headers()
+            .get(name)
+            .map(|value| value.to_str().unwrap())
     }
 
     #[actix_web::test]
@@ -134,15 +165,25 @@ mod tests {
         let request = TestRequest::default().to_http_request();
         let trace_id = TraceId::random();
         request.extensions_mut().insert(trace_id.clone());
-        let response = problem_response(&request, &Problem::unavailable("The database is unavailable.", 7), Some("k1"));
+        let response = problem_response(
+            &request,
+            &Problem::unavailable("The database is unavailable.", 7),
+            Some("k1"),
+        );
         assert_eq!(response.status(), 503);
-        assert_eq!(header(&response, "content-type"), Some("application/problem+json"));
+        assert_eq!(
+            header(&response, "content-type"),
+            Some("application/problem+json")
+        );
         assert_eq!(header(&response, "retry-after"), Some("7"));
         let body = body(response).await;
         assert_eq!(body["error"], json!("ServiceUnavailable"));
         assert_eq!(body["traceId"], json!(trace_id.as_str()));
         assert_eq!(body["idempotencyKey"], json!("k1"));
-        assert_eq!(body["retry"], json!({"advised": true, "sameKey": true, "afterSeconds": 7}));
+        assert_eq!(
+            body["retry"],
+            json!({"advised": true, "sameKey": true, "afterSeconds": 7})
+        );
     }
 
     #[actix_web::test]
@@ -152,7 +193,10 @@ mod tests {
             let response = problem_response(&request, &Problem::new(entry.code, "x"), None);
             assert_eq!(response.status().as_u16(), entry.status);
             let challenge = header(&response, "www-authenticate");
-            assert_eq!(challenge, (entry.code == Code::Unauthenticated).then_some(r#"Bearer realm="orders""#));
+            assert_eq!(
+                challenge,
+                (entry.code == Code::Unauthenticated).then_some(r#"Bearer realm="orders""#)
+            );
         }
     }
 }

@@ -7,7 +7,9 @@ use std::time::SystemTime;
 use actix_web::body::BoxBody;
 use actix_web::dev::Payload;
 use actix_web::http::StatusCode;
-use actix_web::http::header::{HeaderName, HeaderValue, HttpDate, IF_MATCH, IF_NONE_MATCH, LOCATION, RETRY_AFTER};
+use actix_web::http::header::{
+    HeaderName, HeaderValue, HttpDate, IF_MATCH, IF_NONE_MATCH, LOCATION, RETRY_AFTER,
+};
 use actix_web::{FromRequest, HttpRequest, HttpResponse, Responder};
 use futures_util::future::LocalBoxFuture;
 use serde_json::json;
@@ -21,7 +23,9 @@ use crate::api::state::AppState;
 use crate::commands::{Command, CommandRequest};
 use crate::db::Timestamp;
 use crate::idempotency::key::IdempotencyKey;
-use crate::idempotency::response::{self, IN_PROGRESS_RETRY_AFTER, Outcome, StoredResponse, operation_path};
+use crate::idempotency::response::{
+    self, IN_PROGRESS_RETRY_AFTER, Outcome, StoredResponse, operation_path,
+};
 use crate::problem::Problem;
 use crate::telemetry::metrics::CommandOutcome;
 
@@ -51,9 +55,18 @@ impl<C: Command> FromRequest for Idempotent<C> {
             let caller = Caller::authenticate(&http).await?;
             caller.0.require(C::SPEC.scope)?;
             let key = idempotency_key(&http)?;
-            let request = read_request(&http, payload).await.map_err(|problem| with_key(problem, &key))?;
+            let request = read_request(&http, payload)
+                .await
+                .map_err(|problem| with_key(problem, &key))?;
             let respond_async = prefer::respond_async(http.headers());
-            Ok(Idempotent { caller, key, request, respond_async, notes, command: PhantomData })
+            Ok(Idempotent {
+                caller,
+                key,
+                request,
+                respond_async,
+                notes,
+                command: PhantomData,
+            })
         })
     }
 }
@@ -65,19 +78,40 @@ impl<C: Command + Clone> Idempotent<C> {
     /// Every problem that is not stored under the key, including the 409s for a conflict, an
     /// expired key and a request in progress.
     pub async fn submit(self, app: &AppState) -> Result<CommandResponse, ApiError> {
-        let Idempotent { caller, key, request, respond_async, notes, .. } = self;
+        let Idempotent {
+            caller,
+            key,
+            request,
+            respond_async,
+            notes,
+            ..
+        } = self;
         let wait = request.wait;
         let error = |problem| with_key(problem, &key);
-        let outcome = app.service.submit::<C>(&caller.0, &key, request).await.map_err(error)?;
+        let outcome = app
+            .service
+            .submit::<C>(&caller.0, &key, request)
+            .await
+            .map_err(error)?;
         notes.outcome(label(&outcome));
 
         let mut applied = Vec::from_iter(wait.map(|wait| prefer::applied(wait).1));
         let mut response = match outcome {
-            Outcome::First { operation_id, response, expires, .. } => {
+            Outcome::First {
+                operation_id,
+                response,
+                expires,
+                ..
+            } => {
                 notes.operation(operation_id);
                 stored_response(response, &key, expires, false)
             }
-            Outcome::Replay { operation_id, response, expires, ttl_remaining } => {
+            Outcome::Replay {
+                operation_id,
+                response,
+                expires,
+                ttl_remaining,
+            } => {
                 notes.operation(operation_id);
                 notes.replay(ttl_remaining, app.config.response_ttl);
                 stored_response(response, &key, expires, true)
@@ -95,7 +129,9 @@ impl<C: Command + Clone> Idempotent<C> {
         };
         if !applied.is_empty() {
             let value = HeaderValue::from_str(&applied.join(", ")).expect("preferences are ASCII");
-            response.headers_mut().insert(HeaderName::from_static("preference-applied"), value);
+            response
+                .headers_mut()
+                .insert(HeaderName::from_static("preference-applied"), value);
         }
         Ok(CommandResponse(response))
     }
@@ -113,14 +149,20 @@ impl Responder for CommandResponse {
 }
 
 fn idempotency_key(http: &HttpRequest) -> Result<IdempotencyKey, Problem> {
-    let values: Vec<&[u8]> = http.headers().get_all("idempotency-key").map(HeaderValue::as_bytes).collect();
+    let values: Vec<&[u8]> = http
+        .headers()
+        .get_all("idempotency-key")
+        .map(HeaderValue::as_bytes)
+        .collect();
     IdempotencyKey::from_headers(&values)
 }
 
 async fn read_request(http: &HttpRequest, payload: Payload) -> Result<CommandRequest, Problem> {
     let config = &AppState::of(http).config;
     Ok(CommandRequest {
-        body: body::read(http, payload, config.max_body, config.body_timeout).await?.into(),
+        body: body::read(http, payload, config.max_body, config.body_timeout)
+            .await?
+            .into(),
         parameters: path::params(http)?,
         if_match: joined_header(http, IF_MATCH),
         if_none_match: joined_header(http, IF_NONE_MATCH),
@@ -131,18 +173,27 @@ async fn read_request(http: &HttpRequest, payload: Payload) -> Result<CommandReq
 
 /// The value of a header, with repeated lines joined (RFC 9110, section 5.3).
 fn joined_header(http: &HttpRequest, name: HeaderName) -> Option<String> {
-    let lines: Vec<_> = http.headers().get_all(name).map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
+    let lines: Vec<_> = http
+        .headers()
+        .get_all(name)
+        .map(|value| String::from_utf8_lossy(value.as_bytes()))
+        .collect();
     (!lines.is_empty()).then(|| lines.join(", "))
 }
 
 fn with_key(problem: Problem, key: &IdempotencyKey) -> ApiError {
-    ApiError { problem: Box::new(problem), idempotency_key: Some(key.as_str().to_owned()) }
+    ApiError {
+        problem: Box::new(problem),
+        idempotency_key: Some(key.as_str().to_owned()),
+    }
 }
 
 /// The `outcome` label of logs and metrics.
 fn label(outcome: &Outcome) -> CommandOutcome {
     match outcome {
-        Outcome::First { rejected: false, .. } => CommandOutcome::Executed,
+        Outcome::First {
+            rejected: false, ..
+        } => CommandOutcome::Executed,
         Outcome::First { rejected: true, .. } => CommandOutcome::Rejected,
         Outcome::Replay { .. } => CommandOutcome::Replayed,
         Outcome::Conflict(_) => CommandOutcome::Conflict,
@@ -151,7 +202,12 @@ fn label(outcome: &Outcome) -> CommandOutcome {
     }
 }
 
-fn stored_response(stored: StoredResponse, key: &IdempotencyKey, expires: Timestamp, replayed: bool) -> HttpResponse {
+fn stored_response(
+    stored: StoredResponse,
+    key: &IdempotencyKey,
+    expires: Timestamp,
+    replayed: bool,
+) -> HttpResponse {
     let status = StatusCode::from_u16(stored.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = HttpResponse::build(status);
     response.content_type(stored.content_type);
@@ -159,8 +215,14 @@ fn stored_response(stored: StoredResponse, key: &IdempotencyKey, expires: Timest
         response.insert_header((LOCATION, location));
     }
     response.insert_header(("Idempotency-Key", key.as_str()));
-    response.insert_header(("Idempotent-Replayed", if replayed { "true" } else { "false" }));
-    response.insert_header(("Idempotency-Expires", HttpDate::from(SystemTime::from(expires.and_utc()))));
+    response.insert_header((
+        "Idempotent-Replayed",
+        if replayed { "true" } else { "false" },
+    ));
+    response.insert_header((
+        "Idempotency-Expires",
+        HttpDate::from(SystemTime::from(expires.and_utc())),
+    ));
     response.body(stored.body)
 }
 

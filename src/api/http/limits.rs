@@ -33,7 +33,9 @@ struct Admission {
 pub fn admit(request: &HttpRequest, tenant_id: &TenantId) -> Result<(), Problem> {
     let limits = AppState::of(request).service.limits.of(tenant_id);
     let permits = vec![limits.request()?];
-    request.extensions_mut().insert(Admission { limits, permits });
+    request
+        .extensions_mut()
+        .insert(Admission { limits, permits });
     Ok(())
 }
 
@@ -42,8 +44,12 @@ pub fn admit(request: &HttpRequest, tenant_id: &TenantId) -> Result<(), Problem>
 #[must_use]
 pub fn admit_long_poll(request: &HttpRequest) -> bool {
     let mut extensions = request.extensions_mut();
-    let Some(admission) = extensions.get_mut::<Admission>() else { return false };
-    let Some(permit) = admission.limits.long_poll() else { return false };
+    let Some(admission) = extensions.get_mut::<Admission>() else {
+        return false;
+    };
+    let Some(permit) = admission.limits.long_poll() else {
+        return false;
+    };
     admission.permits = vec![permit];
     true
 }
@@ -53,7 +59,10 @@ pub fn admit_long_poll(request: &HttpRequest) -> bool {
 /// # Errors
 /// 429 `RateLimited` after the queue timeout.
 pub async fn reserve_body(request: &HttpRequest, bytes: usize) -> Result<(), Problem> {
-    let limits = request.extensions().get::<Admission>().map(|admission| Arc::clone(&admission.limits));
+    let limits = request
+        .extensions()
+        .get::<Admission>()
+        .map(|admission| Arc::clone(&admission.limits));
     let Some(limits) = limits else { return Ok(()) };
     let permit = limits.request_memory(bytes).await?;
     if let Some(admission) = request.extensions_mut().get_mut::<Admission>() {
@@ -70,7 +79,9 @@ pub async fn limit_response_memory(
 ) -> Result<ServiceResponse, Error> {
     let response = next.call(request).await?.map_into_boxed_body();
     let admission = response.request().extensions_mut().remove::<Admission>();
-    let Some(Admission { limits, permits }) = admission else { return Ok(response) };
+    let Some(Admission { limits, permits }) = admission else {
+        return Ok(response);
+    };
     drop(permits);
     let bytes = match response.response().body().size() {
         BodySize::None => 0,
@@ -81,13 +92,20 @@ pub async fn limit_response_memory(
         return Ok(response);
     }
     Ok(match limits.response_memory(bytes) {
-        Ok(permit) => response.map_body(|_, body| BoxBody::new(ChargedBody { body, _permit: permit })),
+        Ok(permit) => response.map_body(|_, body| {
+            BoxBody::new(ChargedBody {
+                body,
+                _permit: permit,
+            })
+        }),
         Err(problem) => {
             let (request, dropped) = response.into_parts();
             let mut rejection = HttpResponse::from_error(ApiError::from(problem));
             // Without its CORS headers, a browser would hide the 429 from the page.
-            for (name, value) in
-                dropped.headers().iter().filter(|(name, _)| name.as_str().starts_with("access-control-"))
+            for (name, value) in dropped
+                .headers()
+                .iter()
+                .filter(|(name, _)| name.as_str().starts_with("access-control-"))
             {
                 rejection.headers_mut().insert(name.clone(), value.clone());
             }
@@ -109,7 +127,10 @@ impl MessageBody for ChargedBody {
         self.body.size()
     }
 
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Self::Error>>> {
+    fn poll_next(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Bytes, Self::Error>>> {
         Pin::new(&mut self.body).poll_next(cx)
     }
 }

@@ -47,7 +47,11 @@ pub enum Values {
 }
 
 /// The page size.
-pub const LIMIT: Parameter = Parameter { name: "limit", doc: "The maximum number of entries.", values: Values::Limit };
+pub const LIMIT: Parameter = Parameter {
+    name: "limit",
+    doc: "The maximum number of entries.",
+    values: Values::Limit,
+};
 
 /// The start of a page.
 pub const CURSOR: Parameter = Parameter {
@@ -70,7 +74,10 @@ macro_rules! query_parameters {
             fn into_params(
                 _: impl Fn() -> Option<::utoipa::openapi::path::ParameterIn>,
             ) -> Vec<::utoipa::openapi::path::Parameter> {
-                Self::ALL.iter().map($crate::api::http::page::Parameter::to_openapi).collect()
+                Self::ALL
+                    .iter()
+                    .map($crate::api::http::page::Parameter::to_openapi)
+                    .collect()
             }
         }
     };
@@ -84,9 +91,10 @@ impl Parameter {
             Values::Text | Values::Cursor => string.min_length(Some(1)),
             Values::OneOf(values) => string.enum_values(Some(values.iter().copied())),
             Values::Timestamp => timestamp("RFC 3339, with an offset."),
-            Values::Limit => {
-                integer("The page size.").minimum(Some(1)).maximum(Some(MAX_LIMIT)).default(Some(DEFAULT_LIMIT.into()))
-            }
+            Values::Limit => integer("The page size.")
+                .minimum(Some(1))
+                .maximum(Some(MAX_LIMIT))
+                .default(Some(DEFAULT_LIMIT.into())),
         };
         path::ParameterBuilder::new()
             .name(self.name)
@@ -105,16 +113,23 @@ impl Values {
             Values::OneOf(values) if !values.contains(&value) => {
                 Some(("NotOneOf", format!("Use one of {}.", values.join(", "))))
             }
-            Values::Timestamp if parse_timestamp(value).is_none() => {
-                Some(("NotAnInstant", "Use RFC 3339 with an offset, such as 2026-03-02T08:15:31Z.".to_owned()))
-            }
-            Values::Limit if parse_limit(value).is_none() => {
-                Some(("OutOfRange", format!("Use an integer from 1 to {MAX_LIMIT}.")))
-            }
-            Values::Cursor if Cursor::decode(value).is_none() => {
-                Some(("NotACursor", "Use the previous page's nextCursor, unchanged.".to_owned()))
-            }
-            Values::Text | Values::OneOf(_) | Values::Timestamp | Values::Limit | Values::Cursor => None,
+            Values::Timestamp if parse_timestamp(value).is_none() => Some((
+                "NotAnInstant",
+                "Use RFC 3339 with an offset, such as 2026-03-02T08:15:31Z.".to_owned(),
+            )),
+            Values::Limit if parse_limit(value).is_none() => Some((
+                "OutOfRange",
+                format!("Use an integer from 1 to {MAX_LIMIT}."),
+            )),
+            Values::Cursor if Cursor::decode(value).is_none() => Some((
+                "NotACursor",
+                "Use the previous page's nextCursor, unchanged.".to_owned(),
+            )),
+            Values::Text
+            | Values::OneOf(_)
+            | Values::Timestamp
+            | Values::Limit
+            | Values::Cursor => None,
         }
     }
 }
@@ -122,11 +137,16 @@ impl Values {
 /// Parses an RFC 3339 query value to UTC. Its four-digit year fits both databases.
 pub fn parse_timestamp(value: &str) -> Option<db::Timestamp> {
     // An unescaped plus sign is decoded as a space.
-    DateTime::parse_from_rfc3339(&value.replace(' ', "+")).ok().map(|instant| instant.naive_utc())
+    DateTime::parse_from_rfc3339(&value.replace(' ', "+"))
+        .ok()
+        .map(|instant| instant.naive_utc())
 }
 
 fn parse_limit(value: &str) -> Option<i64> {
-    value.parse().ok().filter(|limit| (1..=MAX_LIMIT).contains(limit))
+    value
+        .parse()
+        .ok()
+        .filter(|limit| (1..=MAX_LIMIT).contains(limit))
 }
 
 /// A parsed query string and the violations found so far.
@@ -140,8 +160,13 @@ pub struct Query {
 impl Query {
     /// Parses the query string, which may contain each parameter in `known` once.
     pub fn parse(request: &HttpRequest, known: &'static [Parameter]) -> Query {
-        let mut query = Query { known, values: BTreeMap::new(), violations: Vec::new() };
-        let Ok(pairs) = web::Query::<Vec<(String, String)>>::from_query(request.query_string()) else {
+        let mut query = Query {
+            known,
+            values: BTreeMap::new(),
+            violations: Vec::new(),
+        };
+        let Ok(pairs) = web::Query::<Vec<(String, String)>>::from_query(request.query_string())
+        else {
             query.reject("", "Malformed", "The query is not a list of name=value.");
             return query;
         };
@@ -149,13 +174,21 @@ impl Query {
         // No list has 100 parameters, and each unknown one costs an allocation.
         for (name, value) in pairs.into_inner().into_iter().take(100) {
             if !names.contains(&name.as_str()) {
-                query.reject("", "UnknownParameter", &format!("The parameters are {}.", names.join(", ")));
+                query.reject(
+                    "",
+                    "UnknownParameter",
+                    &format!("The parameters are {}.", names.join(", ")),
+                );
             } else if value.is_empty() {
                 // Matching an unset variable would find nothing, and ignoring it everything.
                 query.reject(&name, "Empty", "Send a value, or omit the parameter.");
             } else if value.contains('\0') {
                 // PostgreSQL would fail the whole statement on this character.
-                query.reject(&name, "ZeroCharacter", "The character U+0000 cannot be in a value.");
+                query.reject(
+                    &name,
+                    "ZeroCharacter",
+                    "The character U+0000 cannot be in a value.",
+                );
             } else if query.values.insert(name.clone(), value).is_some() {
                 query.reject(&name, "Repeated", "Send the parameter once.");
             }
@@ -168,14 +201,23 @@ impl Query {
         if self.violations.len() == MAX_VIOLATIONS {
             return;
         }
-        let pointer = if name.is_empty() { String::new() } else { format!("/{name}") };
-        self.violations.push(Violation { pointer, code, message: message.to_owned() });
+        let pointer = if name.is_empty() {
+            String::new()
+        } else {
+            format!("/{name}")
+        };
+        self.violations.push(Violation {
+            pointer,
+            code,
+            message: message.to_owned(),
+        });
     }
 
     /// Validates every value. Fails with 400 `InvalidParameter`, which lists all violations.
     pub fn validate(mut self) -> Result<Query, Problem> {
         for Parameter { name, values, .. } in self.known {
-            if let Some((code, message)) = self.text(name).and_then(|value| values.violation(value)) {
+            if let Some((code, message)) = self.text(name).and_then(|value| values.violation(value))
+            {
                 self.reject(name, code, &message);
             }
         }
@@ -183,7 +225,10 @@ impl Query {
             return Ok(self);
         }
         let detail = "The query is invalid. 'details' lists each parameter.";
-        Err(Problem { details: self.violations, ..Problem::new(Code::InvalidParameter, detail) })
+        Err(Problem {
+            details: self.violations,
+            ..Problem::new(Code::InvalidParameter, detail)
+        })
     }
 
     /// The value of a parameter.
@@ -198,7 +243,9 @@ impl Query {
 
     /// The page size.
     pub fn limit(&self) -> i64 {
-        self.text(LIMIT.name).and_then(parse_limit).unwrap_or(DEFAULT_LIMIT)
+        self.text(LIMIT.name)
+            .and_then(parse_limit)
+            .unwrap_or(DEFAULT_LIMIT)
     }
 
     /// The start of the page.
@@ -207,8 +254,14 @@ impl Query {
     }
 
     /// Truncates entries that were loaded with `limit + 1`, and returns the next page's cursor.
-    pub fn truncate<T>(&self, entries: &mut Vec<T>, cursor: impl Fn(&T) -> Cursor) -> Option<String> {
-        Cursor::cut(entries, self.limit(), cursor).as_ref().map(Cursor::encode)
+    pub fn truncate<T>(
+        &self,
+        entries: &mut Vec<T>,
+        cursor: impl Fn(&T) -> Cursor,
+    ) -> Option<String> {
+        Cursor::cut(entries, self.limit(), cursor)
+            .as_ref()
+            .map(Cursor::encode)
     }
 }
 
@@ -228,19 +281,35 @@ mod tests {
 
     use super::*;
 
-    const SEARCH: Parameter = Parameter { name: "q", doc: "", values: Values::Text };
+    const SEARCH: Parameter = Parameter {
+        name: "q",
+        doc: "",
+        values: Values::Text,
+    };
 
     fn violations(query: &str) -> Vec<(String, &'static str)> {
         let request = TestRequest::with_uri(&format!("/v1/orders?{query}")).to_http_request();
         let query = Query::parse(&request, &[LIMIT, CURSOR, SEARCH]).validate();
-        let details = query.err().map(|problem| problem.details).unwrap_or_default();
-        details.into_iter().map(|violation| (violation.pointer, violation.code)).collect()
+        let details = query
+            .err()
+            .map(|problem| problem.details)
+            .unwrap_or_default();
+        details
+            .into_iter()
+            .map(|violation| (violation.pointer, violation.code))
+            .collect()
     }
 
     #[test]
     fn nul_characters_and_repeated_parameters_are_rejected() {
-        assert_eq!(violations("limit=%00"), [("/limit".to_owned(), "ZeroCharacter")]);
-        assert_eq!(violations("limit=5&limit=6"), [("/limit".to_owned(), "Repeated")]);
+        assert_eq!(
+            violations("limit=%00"),
+            [("/limit".to_owned(), "ZeroCharacter")]
+        );
+        assert_eq!(
+            violations("limit=5&limit=6"),
+            [("/limit".to_owned(), "Repeated")]
+        );
         assert_eq!(violations("limit=5"), []);
     }
 

@@ -26,20 +26,33 @@ pub fn params(request: &HttpRequest) -> Result<Vec<(String, String)>, Problem> {
         return Err(malformed("The path is too long. Check the id in it."));
     }
     // The router would turn `%%30%30` into a new escape, which would then be decoded twice.
-    let is_escape = |rest: &str| rest.get(..2).is_some_and(|code| code.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let is_escape = |rest: &str| {
+        rest.get(..2)
+            .is_some_and(|code| code.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    };
     if !request.uri().path().split('%').skip(1).all(is_escape) {
-        return Err(malformed("The path contains a '%' that does not start an escape. Write it as '%25'."));
+        return Err(malformed(
+            "The path contains a '%' that does not start an escape. Write it as '%25'.",
+        ));
     }
     // The router has decoded all but the escapes of '%', '/' and '+', which would have changed the
     // path.
     let decoded = |value| percent_decode_str(value).decode_utf8_lossy().into_owned();
-    Ok(request.match_info().iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect())
+    Ok(request
+        .match_info()
+        .iter()
+        .map(|(name, value)| (name.to_owned(), decoded(value)))
+        .collect())
 }
 
 /// The only path parameter of a route, decoded. Fails like [`params`].
 pub fn param(request: &HttpRequest) -> Result<String, Problem> {
     let params = params(request)?;
-    params.into_iter().next().map(|(_, value)| value).ok_or_else(|| malformed("The path has no parameter."))
+    params
+        .into_iter()
+        .next()
+        .map(|(_, value)| value)
+        .ok_or_else(|| malformed("The path has no parameter."))
 }
 
 fn malformed(detail: &str) -> Problem {
@@ -63,7 +76,10 @@ mod tests {
         let request = TestRequest::get().uri(path).to_request();
         let response = actix_web::test::call_service(&app, request).await;
         let status = response.status().as_u16();
-        (status, String::from_utf8(read_body(response).await.to_vec()).unwrap())
+        (
+            status,
+            String::from_utf8(read_body(response).await.to_vec()).unwrap(),
+        )
     }
 
     #[actix_web::test]
@@ -82,10 +98,18 @@ mod tests {
 
     #[actix_web::test]
     async fn undecodable_and_overlong_paths_are_rejected() {
-        for path in
-            ["/stock/%FF", "/stock/%C4", "/stock/a%00b", "/stock/%%30%30", &format!("/stock/{}", "a".repeat(3_000))]
-        {
-            assert_eq!(respond(path).await, (400, "MalformedRequest".to_owned()), "{path}");
+        for path in [
+            "/stock/%FF",
+            "/stock/%C4",
+            "/stock/a%00b",
+            "/stock/%%30%30",
+            &format!("/stock/{}", "a".repeat(3_000)),
+        ] {
+            assert_eq!(
+                respond(path).await,
+                (400, "MalformedRequest".to_owned()),
+                "{path}"
+            );
         }
     }
 }

@@ -12,7 +12,9 @@ const MAX_SECONDS: u64 = 1 << 31;
 /// ignored, because a preference never fails a request, and only the first of several counts
 /// (section 2).
 pub fn wait(headers: &HeaderMap) -> Option<Duration> {
-    preference(headers, "wait").and_then(seconds).map(Duration::from_secs)
+    preference(headers, "wait")
+        .and_then(seconds)
+        .map(Duration::from_secs)
 }
 
 /// Whether the client sent `Prefer: respond-async` (section 4.1).
@@ -27,12 +29,20 @@ pub fn applied(wait: Duration) -> (&'static str, String) {
 
 /// The value of the first preference named `wanted`; empty if it has no value.
 fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
-    let values = headers.get_all("prefer").filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| split_outside_quotes(value, ',')).find_map(|preference| {
-        let without_parameters = split_outside_quotes(preference, ';').next()?;
-        let (name, value) = without_parameters.split_once('=').unwrap_or((without_parameters, ""));
-        name.trim().eq_ignore_ascii_case(wanted).then(|| unquote(value.trim()))
-    })
+    let values = headers
+        .get_all("prefer")
+        .filter_map(|value| value.to_str().ok());
+    values
+        .flat_map(|value| split_outside_quotes(value, ','))
+        .find_map(|preference| {
+            let without_parameters = split_outside_quotes(preference, ';').next()?;
+            let (name, value) = without_parameters
+                .split_once('=')
+                .unwrap_or((without_parameters, ""));
+            name.trim()
+                .eq_ignore_ascii_case(wanted)
+                .then(|| unquote(value.trim()))
+        })
 }
 
 fn seconds(digits: &str) -> Option<u64> {
@@ -42,7 +52,10 @@ fn seconds(digits: &str) -> Option<u64> {
 
 /// A value may be quoted (section 2): `wait="20"` equals `wait=20`.
 fn unquote(value: &str) -> &str {
-    value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value)
+    value
+        .strip_prefix('"')
+        .and_then(|value| value.strip_suffix('"'))
+        .unwrap_or(value)
 }
 
 /// Splits `text` at every separator outside a quoted string (RFC 9110, section 5.6.4).
@@ -71,16 +84,24 @@ mod tests {
     fn seconds(values: &[&str]) -> Option<u64> {
         let mut headers = HeaderMap::new();
         for value in values {
-            headers.append(HeaderName::from_static("prefer"), HeaderValue::from_bytes(value.as_bytes()).unwrap());
+            headers.append(
+                HeaderName::from_static("prefer"),
+                HeaderValue::from_bytes(value.as_bytes()).unwrap(),
+            );
         }
         wait(&headers).as_ref().map(Duration::as_secs)
     }
 
     #[test]
     fn wait_is_parsed_in_every_form_that_the_rfc_allows() {
-        for value in
-            ["wait=20", "wait=\"20\"", "Wait = 20", "WAIT=20;foo=bar", "respond-async, wait=20", " ,, wait=20 ,"]
-        {
+        for value in [
+            "wait=20",
+            "wait=\"20\"",
+            "Wait = 20",
+            "WAIT=20;foo=bar",
+            "respond-async, wait=20",
+            " ,, wait=20 ,",
+        ] {
             assert_eq!(seconds(&[value]), Some(20), "{value}");
         }
         assert_eq!(seconds(&["respond-async", "wait=20"]), Some(20));

@@ -13,7 +13,12 @@ const MAX_LENGTH: usize = 200;
 /// The request's prefix, such as `/orders`. Any client can send the header, so only a plain path
 /// counts: it cannot name another host, and needs no escaping in HTML.
 pub(crate) fn of(request: &HttpRequest) -> Option<&str> {
-    let prefix = request.headers().get(&X_FORWARDED_PREFIX)?.to_str().ok()?.trim_end_matches('/');
+    let prefix = request
+        .headers()
+        .get(&X_FORWARDED_PREFIX)?
+        .to_str()
+        .ok()?
+        .trim_end_matches('/');
     let is_plain = prefix.strip_prefix('/')?.split('/').all(is_plain_segment);
     (is_plain && prefix.len() <= MAX_LENGTH).then_some(prefix)
 }
@@ -27,13 +32,20 @@ fn is_plain_segment(segment: &str) -> bool {
 pub(super) fn add_to_location(response: &mut ServiceResponse) {
     if let Some(location) = prefixed_location(response) {
         response.headers_mut().insert(LOCATION, location);
-        response.headers_mut().append(VARY, HeaderValue::from_static("X-Forwarded-Prefix"));
+        response
+            .headers_mut()
+            .append(VARY, HeaderValue::from_static("X-Forwarded-Prefix"));
     }
 }
 
 fn prefixed_location(response: &ServiceResponse) -> Option<HeaderValue> {
     let prefix = of(response.request())?;
-    let path = response.headers().get(LOCATION)?.to_str().ok()?.strip_prefix('/')?;
+    let path = response
+        .headers()
+        .get(LOCATION)?
+        .to_str()
+        .ok()?
+        .strip_prefix('/')?;
     HeaderValue::from_str(&format!("{prefix}/{path}")).ok()
 }
 
@@ -43,10 +55,25 @@ mod tests {
 
     #[test]
     fn only_a_plain_path_is_a_prefix() {
-        let request =
-            |value: &str| TestRequest::default().insert_header(("x-forwarded-prefix", value)).to_http_request();
-        assert_eq!(super::of(&request("/eu/order-service/")), Some("/eu/order-service"));
-        for value in ["", "/", "orders", "//evil.example", "/\\evil.example", "/..", "/a\"b", &"/a".repeat(200)] {
+        let request = |value: &str| {
+            TestRequest::default()
+                .insert_header(("x-forwarded-prefix", value))
+                .to_http_request()
+        };
+        assert_eq!(
+            super::of(&request("/eu/order-service/")),
+            Some("/eu/order-service")
+        );
+        for value in [
+            "",
+            "/",
+            "orders",
+            "//evil.example",
+            "/\\evil.example",
+            "/..",
+            "/a\"b",
+            &"/a".repeat(200),
+        ] {
             assert_eq!(super::of(&request(value)), None, "{value}");
         }
     }

@@ -28,7 +28,10 @@ impl RateLimit {
     }
 
     fn new(quota: Option<Quota>) -> RateLimit {
-        RateLimit { limiter: quota.map(RateLimiter::keyed), clock: DefaultClock::default() }
+        RateLimit {
+            limiter: quota.map(RateLimiter::keyed),
+            clock: DefaultClock::default(),
+        }
     }
 
     /// Counts one request of `principal`.
@@ -36,14 +39,21 @@ impl RateLimit {
     /// # Errors
     /// 429 `RateLimited`, with the seconds until the next request is allowed.
     pub fn check(&self, principal: &Principal) -> Result<(), Problem> {
-        let Some(limiter) = &self.limiter else { return Ok(()) };
+        let Some(limiter) = &self.limiter else {
+            return Ok(());
+        };
         let client = (principal.tenant_id.clone(), principal.client_id.clone());
-        let Err(too_early) = limiter.check_key(&client) else { return Ok(()) };
+        let Err(too_early) = limiter.check_key(&client) else {
+            return Ok(());
+        };
         let wait = too_early.wait_time_from(self.clock.now());
         // Retry-After is in whole seconds, and rounding down would be too early again.
         let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
         let detail = "This client has exceeded its request rate limit.";
-        Err(Problem { after_seconds: Some(seconds.max(1)), ..Problem::new(Code::RateLimited, detail) })
+        Err(Problem {
+            after_seconds: Some(seconds.max(1)),
+            ..Problem::new(Code::RateLimited, detail)
+        })
     }
 
     /// Drops the state of idle clients.
@@ -66,7 +76,10 @@ mod tests {
         assert!(limit.check(&one).is_ok());
         assert!(limit.check(&one).is_ok());
         let problem = limit.check(&one).unwrap_err();
-        assert_eq!((problem.code, problem.after_seconds), (Code::RateLimited, Some(1)));
+        assert_eq!(
+            (problem.code, problem.after_seconds),
+            (Code::RateLimited, Some(1))
+        );
         assert!(limit.check(&two).is_ok());
     }
 

@@ -38,7 +38,11 @@ impl FromRequest for Reader {
         let parts = <(HttpRequest, web::Data<AppState>, Caller)>::from_request(request, payload);
         Box::pin(async move {
             let (request, state, Caller(caller)) = parts.await?;
-            Ok(Reader { request, state, caller })
+            Ok(Reader {
+                request,
+                state,
+                caller,
+            })
         })
     }
 }
@@ -71,13 +75,18 @@ impl Reader {
         T: Send + 'static,
     {
         let id = Id::Owned::from(path::param(&self.request)?);
-        let found = self.query(move |db, tenant_id| find(db, tenant_id, id.borrow())).await?;
+        let found = self
+            .query(move |db, tenant_id| find(db, tenant_id, id.borrow()))
+            .await?;
         found.ok_or_else(|| Problem::new(not_found, detail).into())
     }
 
     /// Checks the API key again, because it may have been revoked during a long poll.
     pub async fn reauthenticate(&self) -> Result<(), ApiError> {
-        self.state.service.authenticate(&self.caller.key_hash, TraceId::of(&self.request).as_str()).await?;
+        self.state
+            .service
+            .authenticate(&self.caller.key_hash, TraceId::of(&self.request).as_str())
+            .await?;
         Ok(())
     }
 }
@@ -90,5 +99,7 @@ pub(in crate::api) fn to_json(body: &impl Serialize) -> String {
 
 /// A 200 response with a body from [`to_json`].
 pub(in crate::api) fn json_response(body: String) -> HttpResponse {
-    HttpResponse::Ok().content_type(ContentType::json()).body(body)
+    HttpResponse::Ok()
+        .content_type(ContentType::json())
+        .body(body)
 }

@@ -45,7 +45,10 @@ pub async fn middleware(
             let mut response = error::finish_error(response, &trace_id);
             prefix::add_to_location(&mut response);
             set_trace_header(response.headers_mut(), &trace_id);
-            log_entry.finish(response.status().as_u16(), response.request().match_pattern().as_deref());
+            log_entry.finish(
+                response.status().as_u16(),
+                response.request().match_pattern().as_deref(),
+            );
             return Ok(response);
         }
         Ok(Err(error)) => error,
@@ -58,8 +61,10 @@ pub async fn middleware(
 }
 
 fn set_trace_header(headers: &mut HeaderMap, trace_id: &TraceId) {
-    headers
-        .insert(X_TRACE_ID, HeaderValue::from_str(trace_id.as_str()).expect("hexadecimal digits are a header value"));
+    headers.insert(
+        X_TRACE_ID,
+        HeaderValue::from_str(trace_id.as_str()).expect("hexadecimal digits are a header value"),
+    );
 }
 
 fn without_request(error: Error, response: HttpResponse) -> Error {
@@ -69,7 +74,9 @@ fn without_request(error: Error, response: HttpResponse) -> Error {
 /// Logs a panic with its trace id. The client sees only `InternalError`.
 fn panicked(panic: &(dyn Any + Send), trace_id: &TraceId) -> Error {
     let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
+    let text = text
+        .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("no text");
     log::error!(target: ERROR_LOG, trace_id:%, panic = text; "handler panicked");
     let problem = Problem::new(Code::InternalError, "An unexpected error occurred.");
     ApiError::from(problem).into()

@@ -18,7 +18,11 @@ impl TraceId {
     /// The trace id that the middleware assigned to this request.
     #[must_use]
     pub fn of(request: &HttpRequest) -> TraceId {
-        request.extensions().get::<TraceId>().cloned().unwrap_or_else(|| TraceId(TraceId::NONE.to_owned()))
+        request
+            .extensions()
+            .get::<TraceId>()
+            .cloned()
+            .unwrap_or_else(|| TraceId(TraceId::NONE.to_owned()))
     }
 
     /// A new id, for a request without a valid `traceparent`.
@@ -57,7 +61,11 @@ fn trace_id_of(traceparent: &[u8]) -> Option<TraceId> {
     let (known, rest) = traceparent.split_at_checked(55)?;
     let text = str::from_utf8(known).ok()?;
     let mut fields = text.split('-');
-    let mut field = |length| fields.next().filter(|field| field.len() == length && is_lower_hex(field));
+    let mut field = |length| {
+        fields
+            .next()
+            .filter(|field| field.len() == length && is_lower_hex(field))
+    };
     let version = field(2)?;
     let trace_id = field(32)?;
     let parent_id = field(16)?;
@@ -69,7 +77,8 @@ fn trace_id_of(traceparent: &[u8]) -> Option<TraceId> {
 }
 
 pub(in crate::api) fn is_lower_hex(text: &str) -> bool {
-    text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    text.bytes()
+        .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 #[cfg(test)]

@@ -29,12 +29,20 @@ use crate::config::Config;
     )),
     security(()),
 )]
-pub async fn get_spec(app: Data<AppState>, cache: Data<OnceLock<EncodedSpec>>, request: HttpRequest) -> HttpResponse {
+pub async fn get_spec(
+    app: Data<AppState>,
+    cache: Data<OnceLock<EncodedSpec>>,
+    request: HttpRequest,
+) -> HttpResponse {
     let spec = cache.get_or_init(|| EncodedSpec::new(&app.config));
     let mut response = HttpResponse::Ok();
-    response.content_type(ContentType::json()).insert_header((VARY, "Accept-Encoding"));
+    response
+        .content_type(ContentType::json())
+        .insert_header((VARY, "Accept-Encoding"));
     if accepts_gzip(&request) {
-        response.insert_header(ContentEncoding::Gzip).body(spec.gzip.clone())
+        response
+            .insert_header(ContentEncoding::Gzip)
+            .body(spec.gzip.clone())
     } else {
         response.body(spec.identity.clone())
     }
@@ -50,13 +58,20 @@ impl EncodedSpec {
     fn new(config: &Config) -> EncodedSpec {
         let json = super::spec(config).to_string();
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-        let gzip = encoder.write_all(json.as_bytes()).and_then(|()| encoder.finish());
-        EncodedSpec { identity: json.into(), gzip: gzip.expect("writing to a Vec cannot fail").into() }
+        let gzip = encoder
+            .write_all(json.as_bytes())
+            .and_then(|()| encoder.finish());
+        EncodedSpec {
+            identity: json.into(),
+            gzip: gzip.expect("writing to a Vec cannot fail").into(),
+        }
     }
 }
 
 fn accepts_gzip(request: &HttpRequest) -> bool {
     let supported = [Encoding::gzip(), Encoding::identity()];
-    let chosen = request.get_header::<AcceptEncoding>().and_then(|accepted| accepted.negotiate(supported.iter()));
+    let chosen = request
+        .get_header::<AcceptEncoding>()
+        .and_then(|accepted| accepted.negotiate(supported.iter()));
     chosen == Some(Encoding::gzip())
 }

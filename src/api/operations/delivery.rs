@@ -117,8 +117,12 @@ struct AttemptView {
 }
 
 const STATE: SchemaFn = || open_enum(Progress::TEXTS, "The delivery state.");
-pub const OUTCOME: SchemaFn =
-    || open_enum_or_null(Outcome::TEXTS, "The outcome, or `null` while the attempt is in progress.");
+pub const OUTCOME: SchemaFn = || {
+    open_enum_or_null(
+        Outcome::TEXTS,
+        "The outcome, or `null` while the attempt is in progress.",
+    )
+};
 
 #[derive(Queryable, Selectable)]
 #[diesel(table_name = outbox)]
@@ -152,7 +156,9 @@ pub fn of_operations(
     tenant_id: &TenantId,
     operation_ids: &[&str],
 ) -> Result<HashMap<String, Delivery>, DbError> {
-    let its_order = orders::tenant_id.eq(outbox::tenant_id).and(orders::order_id.eq(outbox::order_id));
+    let its_order = orders::tenant_id
+        .eq(outbox::tenant_id)
+        .and(orders::order_id.eq(outbox::order_id));
     let messages: Vec<(MessageRow, String, Option<String>)> = on_db!(&mut *db, conn => outbox::table
         .inner_join(orders::table.on(its_order))
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -166,38 +172,63 @@ pub fn of_operations(
         return Ok(HashMap::new());
     }
     let mut pauses = HashMap::new();
-    for (message, ..) in messages.iter().filter(|(message, ..)| message.state == State::Waiting) {
+    for (message, ..) in messages
+        .iter()
+        .filter(|(message, ..)| message.state == State::Waiting)
+    {
         if let Entry::Vacant(pause) = pauses.entry(message.destination.connection()) {
             let found = connection::find(db, tenant_id, *pause.key())?;
             pause.insert(found.and_then(|connection| connection.paused_until));
         }
     }
-    let message_ids: Vec<String> = messages.iter().map(|(message, ..)| message.message_id.clone()).collect();
+    let message_ids: Vec<String> = messages
+        .iter()
+        .map(|(message, ..)| message.message_id.clone())
+        .collect();
     let mut attempts: HashMap<String, Vec<AttemptView>> = HashMap::new();
     for attempt in attempt::of_messages(db, tenant_id, &message_ids)? {
-        attempts.entry(attempt.message_id.clone()).or_default().push(view(attempt));
+        attempts
+            .entry(attempt.message_id.clone())
+            .or_default()
+            .push(view(attempt));
     }
-    let deliveries = messages.into_iter().map(|(message, reference, erp_reference)| {
-        let attempts = attempts.remove(&message.message_id).unwrap_or_default();
-        let progress = message.progress();
-        let state = progress.as_str();
-        // Nothing is sent while the circuit breaker is open, so the later time applies.
-        let next = pauses.get(&message.destination.connection()).copied().flatten().max(Some(message.next_attempt_at));
-        let waits = matches!(progress, Progress::Waiting | Progress::Retrying);
-        let next_attempt_at = next.filter(|_| waits).map(db::rfc3339);
-        let delivery = match message.destination {
-            Destination::Erp | Destination::Refunds => {
-                Delivery::Erp(ErpDelivery { state, reference, erp_reference, next_attempt_at, attempts })
-            }
-            Destination::Shop(_) => {
-                Delivery::Shop(MessageDelivery { state, message_id: message.message_id, next_attempt_at, attempts })
-            }
-            Destination::Mail => {
-                Delivery::Mail(MessageDelivery { state, message_id: message.message_id, next_attempt_at, attempts })
-            }
-        };
-        (message.operation_id, delivery)
-    });
+    let deliveries = messages
+        .into_iter()
+        .map(|(message, reference, erp_reference)| {
+            let attempts = attempts.remove(&message.message_id).unwrap_or_default();
+            let progress = message.progress();
+            let state = progress.as_str();
+            // Nothing is sent while the circuit breaker is open, so the later time applies.
+            let next = pauses
+                .get(&message.destination.connection())
+                .copied()
+                .flatten()
+                .max(Some(message.next_attempt_at));
+            let waits = matches!(progress, Progress::Waiting | Progress::Retrying);
+            let next_attempt_at = next.filter(|_| waits).map(db::rfc3339);
+            let delivery = match message.destination {
+                Destination::Erp | Destination::Refunds => Delivery::Erp(ErpDelivery {
+                    state,
+                    reference,
+                    erp_reference,
+                    next_attempt_at,
+                    attempts,
+                }),
+                Destination::Shop(_) => Delivery::Shop(MessageDelivery {
+                    state,
+                    message_id: message.message_id,
+                    next_attempt_at,
+                    attempts,
+                }),
+                Destination::Mail => Delivery::Mail(MessageDelivery {
+                    state,
+                    message_id: message.message_id,
+                    next_attempt_at,
+                    attempts,
+                }),
+            };
+            (message.operation_id, delivery)
+        });
     Ok(deliveries.collect())
 }
 

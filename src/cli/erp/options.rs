@@ -20,17 +20,26 @@ pub(super) struct ErpOptions(ArgMatches);
 impl Args for ErpOptions {
     fn augment_args(command: Command) -> Command {
         let names = PossibleValuesParser::new(drivers().iter().map(|driver| driver.name()));
-        let kind =
-            Arg::new(KIND).long(KIND).value_name("KIND").required(true).value_parser(names).help("The kind of ERP");
-        command.arg(kind).args(all_options().into_iter().map(|(option, kinds)| {
-            let option = option.help_heading(format!("Options of {}", kinds.join(" and ")));
-            if !option.is_required_set() {
-                return option;
-            }
-            let help = option.get_help().map(ToString::to_string).unwrap_or_default();
-            let option = option.required(false).help(format!("{help} [required]"));
-            option.required_if_eq_any(kinds.into_iter().map(|kind| (KIND, kind)))
-        }))
+        let kind = Arg::new(KIND)
+            .long(KIND)
+            .value_name("KIND")
+            .required(true)
+            .value_parser(names)
+            .help("The kind of ERP");
+        command
+            .arg(kind)
+            .args(all_options().into_iter().map(|(option, kinds)| {
+                let option = option.help_heading(format!("Options of {}", kinds.join(" and ")));
+                if !option.is_required_set() {
+                    return option;
+                }
+                let help = option
+                    .get_help()
+                    .map(ToString::to_string)
+                    .unwrap_or_default();
+                let option = option.required(false).help(format!("{help} [required]"));
+                option.required_if_eq_any(kinds.into_iter().map(|kind| (KIND, kind)))
+            }))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -44,7 +53,10 @@ fn all_options() -> Vec<(Arg, Vec<&'static str>)> {
     let mut options: Vec<(Arg, Vec<&'static str>)> = Vec::new();
     for driver in drivers() {
         for option in options_of(&*driver) {
-            match options.iter_mut().find(|(known, _)| known.get_id() == option.get_id()) {
+            match options
+                .iter_mut()
+                .find(|(known, _)| known.get_id() == option.get_id())
+            {
                 Some((_, kinds)) => kinds.push(driver.name()),
                 None => options.push((option, vec![driver.name()])),
             }
@@ -54,13 +66,27 @@ fn all_options() -> Vec<(Arg, Vec<&'static str>)> {
 }
 
 fn options_of(driver: &dyn Driver) -> Vec<Arg> {
-    let option = |name, value, help| Arg::new(name).long(name).value_name(value).required(true).help(help);
+    let option = |name, value, help| {
+        Arg::new(name)
+            .long(name)
+            .value_name(value)
+            .required(true)
+            .help(help)
+    };
     let remote = [
         option(URL, "URL", "The URL of the ERP"),
-        option(SECRET_ENV, "NAME", "The variable that holds the secret; its name begins with ORDERS_SECRET_"),
+        option(
+            SECRET_ENV,
+            "NAME",
+            "The variable that holds the secret; its name begins with ORDERS_SECRET_",
+        ),
     ];
     let own = driver.declare(Command::new(driver.name()));
-    remote.into_iter().filter(|_| driver.is_remote()).chain(own.get_arguments().cloned()).collect()
+    remote
+        .into_iter()
+        .filter(|_| driver.is_remote())
+        .chain(own.get_arguments().cloned())
+        .collect()
 }
 
 impl FromArgMatches for ErpOptions {
@@ -83,10 +109,18 @@ impl ErpOptions {
             let source = self.0.value_source(option.get_id().as_str());
             source == Some(ValueSource::CommandLine) && !kinds.contains(&kind.as_str())
         });
-        let unsupported = unsupported.filter_map(|(option, _)| option.get_long().map(str::to_owned));
+        let unsupported =
+            unsupported.filter_map(|(option, _)| option.get_long().map(str::to_owned));
         reject_unsupported(&kind, unsupported.collect())?;
-        let options = driver(&kind).ok_or("unknown kind of ERP")?.options(&self.0)?;
+        let options = driver(&kind)
+            .ok_or("unknown kind of ERP")?
+            .options(&self.0)?;
         let bare = Connection::new(tenant, Destination::Erp, &kind);
-        Ok(Connection { url: text(URL), secret_name: text(SECRET_ENV), options, ..bare })
+        Ok(Connection {
+            url: text(URL),
+            secret_name: text(SECRET_ENV),
+            options,
+            ..bare
+        })
     }
 }

@@ -54,8 +54,13 @@ pub(crate) struct Connect {
 }
 
 pub(super) fn base_url(text: &str) -> Result<String, &'static str> {
-    let is_base = |url: &Url| matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none();
-    let url = Url::parse(text).ok().filter(is_base).ok_or("expected a URL such as https://orders.example")?;
+    let is_base = |url: &Url| {
+        matches!(url.scheme(), "http" | "https") && url.query().or(url.fragment()).is_none()
+    };
+    let url = Url::parse(text)
+        .ok()
+        .filter(is_base)
+        .ok_or("expected a URL such as https://orders.example")?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
@@ -63,10 +68,15 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     let known = shop::find(db, &args.shop_name.tenant, &args.shop_name.channel)?;
     let (shop, connector) = prepare(config, db, &registration(args, known.clone()))?;
     check_secret(config, "--secret-env", shop.secret_variable())?;
-    let secret = shop.webhook_secret(&config.secrets).ok_or("the shop has no webhook secret")?;
+    let secret = shop
+        .webhook_secret(&config.secrets)
+        .ok_or("the shop has no webhook secret")?;
     let path = format!("{}{}", shop::WEBHOOK_PREFIX, shop.path);
     let url = format!("{}{path}", args.public_url);
-    let target = WebhookTarget { url: &url, secret: secret.trim() };
+    let target = WebhookTarget {
+        url: &url,
+        secret: secret.trim(),
+    };
 
     let system = System::new();
     let api = ShopApis::new(config).open(&shop)?;
@@ -74,16 +84,28 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     let existing = system.block_on(api.webhooks(&path)).map_err(shown)?;
     if known.is_none() {
         let others = shop::of_tenant(db, &shop.tenant_id)?;
-        if let Some(channel) = system.block_on(channel_of_same_shop(&*api, others)).map_err(shown)? {
+        if let Some(channel) = system
+            .block_on(channel_of_same_shop(&*api, others))
+            .map_err(shown)?
+        {
             return Err(second_channel(&channel));
         }
     }
-    if let Some(old) = known.and_then(|known| known.url).filter(|old| *old != args.url) {
-        report(format!("{} replaces {old}; another shop needs another --channel", args.url));
+    if let Some(old) = known
+        .and_then(|known| known.url)
+        .filter(|old| *old != args.url)
+    {
+        report(format!(
+            "{} replaces {old}; another shop needs another --channel",
+            args.url
+        ));
     }
     if args.dry_run {
         for topic in connector.topics() {
-            report(format!("webhook {topic}: would be {}", change(&existing, topic, &url).unwrap_or("kept")));
+            report(format!(
+                "webhook {topic}: would be {}",
+                change(&existing, topic, &url).unwrap_or("kept")
+            ));
         }
         report(format!(
             "shop '{}' would be registered; nothing was changed, and --public-url was not tested",
@@ -95,27 +117,45 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     // The service accepts pings only for a saved shop. The test comes before the webhooks, so that
     // a mistyped URL does not replace one that works.
     save(db, &shop, args.from)?;
-    report(format!("shop '{}' is registered, and polled for orders", shop.channel));
+    report(format!(
+        "shop '{}' is registered, and polled for orders",
+        shop.channel
+    ));
     if !args.skip_url_check {
         system.block_on(check_url(config, connector, &shop, target))?;
     }
     for topic in connector.topics() {
-        system.block_on(write_webhook(&*api, &existing, topic, target)).map_err(shown)?;
-        report(format!("webhook {topic}: {}", change(&existing, topic, &url).unwrap_or("kept")));
+        system
+            .block_on(write_webhook(&*api, &existing, topic, target))
+            .map_err(shown)?;
+        report(format!(
+            "webhook {topic}: {}",
+            change(&existing, topic, &url).unwrap_or("kept")
+        ));
     }
     let written = system.block_on(api.webhooks(&path)).map_err(shown)?;
-    if let Some(topic) = connector.topics().iter().find(|topic| change(&written, topic, &url).is_some()) {
-        return Err(
-            format!("the shop does not list the webhook for {topic} as it was saved; is its API cached?").into()
-        );
+    if let Some(topic) = connector
+        .topics()
+        .iter()
+        .find(|topic| change(&written, topic, &url).is_some())
+    {
+        return Err(format!(
+            "the shop does not list the webhook for {topic} as it was saved; is its API cached?"
+        )
+        .into());
     }
     enable_notifications(config, db, args)?;
-    report(format!("the shop is connected, and its webhooks go to {url}"));
+    report(format!(
+        "the shop is connected, and its webhooks go to {url}"
+    ));
     Ok(())
 }
 
 /// The channel to which a shop already sends webhooks.
-async fn channel_of_same_shop(api: &dyn ShopApi, shops: Vec<Shop>) -> Result<Option<String>, ShopError> {
+async fn channel_of_same_shop(
+    api: &dyn ShopApi,
+    shops: Vec<Shop>,
+) -> Result<Option<String>, ShopError> {
     for shop in shops {
         if !api.webhooks(&shop.path).await?.is_empty() {
             return Ok(Some(shop.channel));
@@ -126,7 +166,9 @@ async fn channel_of_same_shop(api: &dyn ShopApi, shops: Vec<Shop>) -> Result<Opt
 
 /// The options of `shop set`, with a known shop's values for those that are omitted.
 fn registration(args: &Connect, known: Option<Shop>) -> Set {
-    let (secret_name, settings) = known.map(|known| (known.secret_name, known.settings)).unzip();
+    let (secret_name, settings) = known
+        .map(|known| (known.secret_name, known.settings))
+        .unzip();
     Set {
         shop_name: args.shop_name.clone(),
         kind: args.kind.clone(),
@@ -135,17 +177,26 @@ fn registration(args: &Connect, known: Option<Shop>) -> Set {
         api_key_env: Some(args.api_key_env.clone()),
         from: args.from,
         dry_run: args.dry_run,
-        settings: args.settings.clone().or(settings).unwrap_or_else(|| "{}".to_owned()),
+        settings: args
+            .settings
+            .clone()
+            .or(settings)
+            .unwrap_or_else(|| "{}".to_owned()),
     }
 }
 
 /// What the webhook of a topic needs, as a word of the report.
 fn change(webhooks: &[WebhookStatus], topic: &str, url: &str) -> Option<&'static str> {
-    let mut of_topic = webhooks.iter().filter(|webhook| webhook.topic == topic).peekable();
+    let mut of_topic = webhooks
+        .iter()
+        .filter(|webhook| webhook.topic == topic)
+        .peekable();
     if of_topic.peek().is_none() {
         return Some("created");
     }
-    of_topic.any(|webhook| !webhook.active || webhook.url != url).then_some("repaired")
+    of_topic
+        .any(|webhook| !webhook.active || webhook.url != url)
+        .then_some("repaired")
 }
 
 /// Also writes a webhook that looks right, because a shop's API does not show its secret.
@@ -155,7 +206,10 @@ async fn write_webhook(
     topic: &str,
     target: WebhookTarget<'_>,
 ) -> Result<(), ShopError> {
-    let of_topic: Vec<&WebhookStatus> = existing.iter().filter(|webhook| webhook.topic == topic).collect();
+    let of_topic: Vec<&WebhookStatus> = existing
+        .iter()
+        .filter(|webhook| webhook.topic == topic)
+        .collect();
     if of_topic.is_empty() {
         return api.create_webhook(topic, target).await;
     }
@@ -174,14 +228,28 @@ async fn check_url(
 ) -> Result<(), CliError> {
     // On the service's own host, its public name may have a private address.
     let client = Client::new(config.erp_timeout, true).with_peer(Peer::Service);
-    let ping = connector.signed_ping(Request::new("POST", client.check(target.url)?), target.secret);
-    let problem = match client.send(ping).await.map(|response| (response.status, response.body.is_empty())) {
+    let ping = connector.signed_ping(
+        Request::new("POST", client.check(target.url)?),
+        target.secret,
+    );
+    let problem = match client
+        .send(ping)
+        .await
+        .map(|response| (response.status, response.body.is_empty()))
+    {
         Ok((200, true)) => return Ok(()),
         Ok((status @ (401 | 503), _)) => {
-            format!("it responds with {status}. Restart the service, so that it reads {}", shop.secret_variable())
+            format!(
+                "it responds with {status}. Restart the service, so that it reads {}",
+                shop.secret_variable()
+            )
         }
-        Ok((status, _)) => format!("the response ({status}) is not this service's. Check the URL and the proxy"),
-        Err(failure) => format!("{failure}. Start the service, or add --skip-url-check if only the shop can reach it"),
+        Ok((status, _)) => {
+            format!("the response ({status}) is not this service's. Check the URL and the proxy")
+        }
+        Err(failure) => format!(
+            "{failure}. Start the service, or add --skip-url-check if only the shop can reach it"
+        ),
     };
     Err(printable(&format!(
         "webhooks and notifications are unchanged, because --public-url failed its test: {problem}"
@@ -194,7 +262,10 @@ fn enable_notifications(config: &Config, db: &mut Db, args: &Connect) -> Result<
     let destination = destination(&args.shop_name)?;
     let known = connection::find(db, tenant, destination)?;
     if let Some(chosen) = known.as_ref().filter(|known| known.kind != args.kind) {
-        report(format!("shipments are not reported to the shop's API: 'shop notify --kind {}' stays", chosen.kind));
+        report(format!(
+            "shipments are not reported to the shop's API: 'shop notify --kind {}' stays",
+            chosen.kind
+        ));
         return Ok(());
     }
     let options = match (&args.note, known) {

@@ -55,14 +55,21 @@ struct Preview {
 
 impl Preview {
     fn differences(&self) -> usize {
-        self.included.iter().filter(|issue| issue.is_difference).count()
+        self.included
+            .iter()
+            .filter(|issue| issue.is_difference)
+            .count()
     }
 
     fn title(&self) -> String {
         if !self.is_retry && self.differences() > 0 && self.differences() == self.included.len() {
             return format!("Accept {}", counted(self.differences(), "difference"));
         }
-        format!("{} {}", if self.is_retry { "Retry" } else { "Close" }, counted(self.included.len(), "issue"))
+        format!(
+            "{} {}",
+            if self.is_retry { "Retry" } else { "Close" },
+            counted(self.included.len(), "issue")
+        )
     }
 
     fn parts(&self) -> [(&'static str, &[Selected]); 2] {
@@ -76,8 +83,15 @@ pub async fn preview(context: DeskContext) -> Result<HttpResponse, Problem> {
     if selected.is_empty() {
         return Ok(redirect(&with_done("/desk/stuck", "nothing")));
     }
-    let (included, excluded) = selected.into_iter().partition(|issue| issue.obstacle.is_none());
-    Ok(html(&Preview { layout, is_retry: action == Action::Retry, included, excluded }))
+    let (included, excluded) = selected
+        .into_iter()
+        .partition(|issue| issue.obstacle.is_none());
+    Ok(html(&Preview {
+        layout,
+        is_retry: action == Action::Retry,
+        included,
+        excluded,
+    }))
 }
 
 /// `POST /desk/stuck/apply`. The issues are assessed again, because they may have changed since the
@@ -85,12 +99,16 @@ pub async fn preview(context: DeskContext) -> Result<HttpResponse, Problem> {
 pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (_, action, selected) = selection(&context).await?;
     if action == Action::Close && context.field("reason").is_empty() {
-        return Err(Problem::new(Code::InvalidRequest, "A reason is required to close issues."));
+        return Err(Problem::new(
+            Code::InvalidRequest,
+            "A reason is required to close issues.",
+        ));
     }
     let mut is_complete = true;
     // Oldest first, so that the ERP gets the orders in their sequence.
     for issue in selected.iter().rev() {
-        is_complete &= issue.obstacle.is_none() && is_settled(submit(&context, action, issue).await)?;
+        is_complete &=
+            issue.obstacle.is_none() && is_settled(submit(&context, action, issue).await)?;
     }
     let done = match action {
         _ if !is_complete => "partly",
@@ -102,11 +120,29 @@ pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
 
 async fn submit(context: &DeskContext, action: Action, issue: &Selected) -> Result<(), Problem> {
     match (&issue.target, action) {
-        (Target::Operation { operation_id, since }, Action::Retry) => {
-            command::retry(context, &key_for(context, operation_id), operation_id, since).await
+        (
+            Target::Operation {
+                operation_id,
+                since,
+            },
+            Action::Retry,
+        ) => {
+            command::retry(
+                context,
+                &key_for(context, operation_id),
+                operation_id,
+                since,
+            )
+            .await
         }
         (Target::Operation { operation_id, .. }, Action::Close) => {
-            command::resolve(context, &key_for(context, operation_id), operation_id, "abandoned").await
+            command::resolve(
+                context,
+                &key_for(context, operation_id),
+                operation_id,
+                "abandoned",
+            )
+            .await
         }
         (Target::ShopIssue { issue_id }, _) => {
             let outcome = match action {
@@ -114,7 +150,8 @@ async fn submit(context: &DeskContext, action: Action, issue: &Selected) -> Resu
                 Action::Close if issue.is_difference => "accept",
                 Action::Close => "done",
             };
-            command::resolve_shop_issue(context, &key_for(context, issue_id), issue_id, outcome).await
+            command::resolve_shop_issue(context, &key_for(context, issue_id), issue_id, outcome)
+                .await
         }
     }
 }
@@ -125,19 +162,31 @@ async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selecte
     let action = match context.field("action") {
         "retry" => Action::Retry,
         "close" => Action::Close,
-        _ => return Err(Problem::new(Code::MalformedRequest, "The action must be 'retry' or 'close'.")),
+        _ => {
+            return Err(Problem::new(
+                Code::MalformedRequest,
+                "The action must be 'retry' or 'close'.",
+            ));
+        }
     };
     let gateways = context.gateways();
-    let read = context.read_with_layout(move |db, tenant_id| issues::newest(db, tenant_id, &gateways));
+    let read =
+        context.read_with_layout(move |db, tenant_id| issues::newest(db, tenant_id, &gateways));
     let (layout, (dead_letters, shop_issues)) = read.await?;
 
     let tokens: Vec<&str> = context.values("issue").collect();
     let token_of = |issue: &DeadLetterView| {
-        tokens.iter().find(|token| token.split('@').next() == Some(&issue.dead_letter.operation_id))
+        tokens
+            .iter()
+            .find(|token| token.split('@').next() == Some(&issue.dead_letter.operation_id))
     };
-    let mut selected: Vec<Selected> =
-        dead_letters.iter().filter_map(|issue| Some(of_dead_letter(issue, token_of(issue)?, action))).collect();
-    let shop_issues = shop_issues.iter().filter(|issue| tokens.contains(&issue.open.issue_id.as_str()));
+    let mut selected: Vec<Selected> = dead_letters
+        .iter()
+        .filter_map(|issue| Some(of_dead_letter(issue, token_of(issue)?, action)))
+        .collect();
+    let shop_issues = shop_issues
+        .iter()
+        .filter(|issue| tokens.contains(&issue.open.issue_id.as_str()));
     selected.extend(shop_issues.map(|issue| of_shop_issues(issue, action)));
     Ok((layout, action, selected))
 }
@@ -146,7 +195,9 @@ fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Select
     let obstacle = match action {
         _ if token != issue.token() => Some("It was attempted again after you selected it."),
         Action::Retry if !issue.safety.is_safe() => Some(issue.safety.text()),
-        Action::Close if issue.safety.may_have_arrived() => Some("It may have arrived. Decide on the order's page."),
+        Action::Close if issue.safety.may_have_arrived() => {
+            Some("It may have arrived. Decide on the order's page.")
+        }
         Action::Close if issue.waits_for_order() => Some(issue.safety.text()),
         Action::Retry | Action::Close => None,
     };
@@ -158,30 +209,51 @@ fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Select
         summary: issue.summary(),
         technical_texts: vec![issue.dead_letter.detail.clone()],
         is_difference: false,
-        target: Target::Operation { operation_id: issue.dead_letter.operation_id.clone(), since: issue.seen_at() },
+        target: Target::Operation {
+            operation_id: issue.dead_letter.operation_id.clone(),
+            since: issue.seen_at(),
+        },
         obstacle,
     }
 }
 
 fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
     let obstacle = match action {
-        Action::Retry if !issue.allows_recheck => Some("There is nothing to retry. Close it when it is dealt with."),
-        Action::Close if issue.is_being_retried() => Some("It is retried automatically, and closing would discard it."),
+        Action::Retry if !issue.allows_recheck => {
+            Some("There is nothing to retry. Close it when it is dealt with.")
+        }
+        Action::Close if issue.is_being_retried() => {
+            Some("It is retried automatically, and closing would discard it.")
+        }
         Action::Close if issue.has_difference() && !issue.is_difference() => {
             Some("It has a difference and another issue. Decide on the order's page.")
         }
-        Action::Close if issue.is_unpaid() => Some("Closing would let it ship unpaid. Decide on the order's page."),
+        Action::Close if issue.is_unpaid() => {
+            Some("Closing would let it ship unpaid. Decide on the order's page.")
+        }
         Action::Retry | Action::Close => None,
     };
     Selected {
         token: issue.open.issue_id.clone(),
         order_id: issue.open.order_id.clone(),
-        number: if issue.number.is_empty() { issue.open.channel.clone() } else { issue.number.clone() },
+        number: if issue.number.is_empty() {
+            issue.open.channel.clone()
+        } else {
+            issue.number.clone()
+        },
         customer: issue.customer.clone(),
-        summary: issue.open.issues.iter().map(Issue::main_text).collect::<Vec<_>>().join(" "),
+        summary: issue
+            .open
+            .issues
+            .iter()
+            .map(Issue::main_text)
+            .collect::<Vec<_>>()
+            .join(" "),
         technical_texts: issue.technical_texts(),
         is_difference: issue.is_difference(),
-        target: Target::ShopIssue { issue_id: issue.open.issue_id.clone() },
+        target: Target::ShopIssue {
+            issue_id: issue.open.issue_id.clone(),
+        },
         obstacle,
     }
 }

@@ -33,26 +33,48 @@ pub fn read(
     found: Vec<DeadLetter>,
     gateways: &Gateways,
 ) -> Result<Vec<DeadLetterView>, DbError> {
-    let ids: Vec<&OrderId> = found.iter().map(|dead_letter| &dead_letter.order_id).collect();
+    let ids: Vec<&OrderId> = found
+        .iter()
+        .map(|dead_letter| &dead_letter.order_id)
+        .collect();
     let orders = queries::entries(db, tenant_id, &ids)?;
     let connections = connection::all(db, tenant_id)?;
     let sites = Sites::read(db, tenant_id)?;
-    let connection = |to: Destination| connections.iter().find(|connection| connection.destination == to);
+    let connection = |to: Destination| {
+        connections
+            .iter()
+            .find(|connection| connection.destination == to)
+    };
     let gateway = connection(Destination::Erp).and_then(|erp| gateways.open(erp).ok());
     let verification = |kind: Kind, channel: &str| -> Option<Verification> {
         match kind {
             Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
             Kind::Mail => None,
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => {
-                Some(ToShop::open(gateways, connection(Destination::shop(channel)?)?).ok()?.verification_of(kind))
-            }
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => Some(
+                ToShop::open(gateways, connection(Destination::shop(channel)?)?)
+                    .ok()?
+                    .verification_of(kind),
+            ),
         }
     };
     let view = |dead_letter: DeadLetter| {
         let order = orders.get(&dead_letter.order_id)?.clone();
-        let safety = RetrySafety::of(&dead_letter, order.status, verification(dead_letter.kind, &order.channel));
-        let links = sites.links(&order, matches!(dead_letter.kind, Kind::Erp(_)) && safety.may_have_arrived());
-        Some(DeadLetterView { cause: cause(&dead_letter), dead_letter, order, links, safety })
+        let safety = RetrySafety::of(
+            &dead_letter,
+            order.status,
+            verification(dead_letter.kind, &order.channel),
+        );
+        let links = sites.links(
+            &order,
+            matches!(dead_letter.kind, Kind::Erp(_)) && safety.may_have_arrived(),
+        );
+        Some(DeadLetterView {
+            cause: cause(&dead_letter),
+            dead_letter,
+            order,
+            links,
+            safety,
+        })
     };
     Ok(found.into_iter().filter_map(view).collect())
 }
@@ -62,8 +84,16 @@ fn cause(dead_letter: &DeadLetter) -> String {
     if let Some(source) = &dead_letter.unmapped {
         return source.to_string();
     }
-    let words: String = dead_letter.detail.chars().filter(|character| !character.is_ascii_digit()).collect();
-    format!("{} {} {words}", dead_letter.code().as_str(), subject(dead_letter.kind))
+    let words: String = dead_letter
+        .detail
+        .chars()
+        .filter(|character| !character.is_ascii_digit())
+        .collect();
+    format!(
+        "{} {} {words}",
+        dead_letter.code().as_str(),
+        subject(dead_letter.kind)
+    )
 }
 
 impl DeadLetterView {
@@ -71,12 +101,18 @@ impl DeadLetterView {
     pub fn summary(&self) -> String {
         let what = subject(self.dead_letter.kind);
         match (self.dead_letter.reason, self.dead_letter.unknown_since) {
-            _ if self.safety == RetrySafety::Conflict => format!("The ERP reports a conflict with {what}"),
-            _ if self.safety == RetrySafety::NeedsMapping => format!("A mapping is missing for {what}"),
+            _ if self.safety == RetrySafety::Conflict => {
+                format!("The ERP reports a conflict with {what}")
+            }
+            _ if self.safety == RetrySafety::NeedsMapping => {
+                format!("A mapping is missing for {what}")
+            }
             (_, Some(_)) if self.dead_letter.kind.is_for_shop() => {
                 format!("It is unknown whether the shop was notified of {what}")
             }
-            (_, None) if self.dead_letter.kind.is_for_shop() => format!("The shop could not be notified of {what}"),
+            (_, None) if self.dead_letter.kind.is_for_shop() => {
+                format!("The shop could not be notified of {what}")
+            }
             (Reason::Rejected, _) => "The ERP rejected the order".to_owned(),
             (Reason::Unresolved, Some(_)) => format!("It is unknown whether {what} arrived"),
             (Reason::Unresolved, None) => format!("Could not deliver {what}"),
@@ -89,7 +125,11 @@ impl DeadLetterView {
             return "Its order was closed, so it is not sent. Return the money, or book it by hand.".to_owned();
         }
         match &self.dead_letter.unmapped {
-            Some(source) => format!("Choose what the ERP uses for {}. {}", source.label(), self.safety.text()),
+            Some(source) => format!(
+                "Choose what the ERP uses for {}. {}",
+                source.label(),
+                self.safety.text()
+            ),
             None => self.safety.text().to_owned(),
         }
     }
@@ -116,7 +156,8 @@ impl DeadLetterView {
 
     /// Whether it follows by itself once the ERP has its order.
     pub fn waits_for_order(&self) -> bool {
-        self.safety == RetrySafety::OrderFirst && (self.order.is_undecided || self.order.status == Status::Accepted)
+        self.safety == RetrySafety::OrderFirst
+            && (self.order.is_undecided || self.order.status == Status::Accepted)
     }
 
     /// Whether the message is for the ERP. Only then does it have an ERP reference.

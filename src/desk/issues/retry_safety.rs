@@ -34,8 +34,10 @@ impl RetrySafety {
     /// is no gateway, as for mail.
     #[must_use]
     pub fn of(dead_letter: &DeadLetter, order: Status, how: Option<Verification>) -> RetrySafety {
-        let is_payment =
-            matches!(dead_letter.kind, Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated));
+        let is_payment = matches!(
+            dead_letter.kind,
+            Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated)
+        );
         if is_payment && matches!(order, Status::Accepted | Status::Rejected) {
             return RetrySafety::OrderFirst;
         }
@@ -43,7 +45,9 @@ impl RetrySafety {
         match (dead_letter.last_outcome, how) {
             (_, Some(Verification::Manual) | None) if is_unknown => RetrySafety::CheckManually,
             _ if is_unknown && dead_letter.destination_changed => RetrySafety::CheckManually,
-            (Some(Outcome::Conflict), _) if dead_letter.unmapped.is_some() => RetrySafety::NeedsMapping,
+            (Some(Outcome::Conflict), _) if dead_letter.unmapped.is_some() => {
+                RetrySafety::NeedsMapping
+            }
             (Some(Outcome::Conflict), _) => RetrySafety::Conflict,
             (_, Some(Verification::Resend)) if is_unknown => RetrySafety::Deduplicated,
             _ if is_unknown => RetrySafety::LookupFirst,
@@ -71,14 +75,28 @@ impl RetrySafety {
     #[must_use]
     pub fn text(self) -> &'static str {
         match self {
-            RetrySafety::OrderFirst => "Resolve the order first. This follows by itself when the order arrives.",
-            RetrySafety::Conflict => "Fix the conflict in the ERP that the last attempt reports, then retry.",
-            RetrySafety::Rejected => "It was rejected. A retry is safe, and will succeed once the cause is fixed.",
-            RetrySafety::NeedsMapping => "A retry is safe, and will succeed once the mapping is made.",
+            RetrySafety::OrderFirst => {
+                "Resolve the order first. This follows by itself when the order arrives."
+            }
+            RetrySafety::Conflict => {
+                "Fix the conflict in the ERP that the last attempt reports, then retry."
+            }
+            RetrySafety::Rejected => {
+                "It was rejected. A retry is safe, and will succeed once the cause is fixed."
+            }
+            RetrySafety::NeedsMapping => {
+                "A retry is safe, and will succeed once the mapping is made."
+            }
             RetrySafety::Absent => "It did not arrive. A retry is safe.",
-            RetrySafety::LookupFirst => "It may have arrived. A retry is safe: it is looked up before it is resent.",
-            RetrySafety::Deduplicated => "It may have arrived. A retry is safe: the receiver ignores duplicates.",
-            RetrySafety::CheckManually => "It may have arrived, and a retry could create a duplicate.",
+            RetrySafety::LookupFirst => {
+                "It may have arrived. A retry is safe: it is looked up before it is resent."
+            }
+            RetrySafety::Deduplicated => {
+                "It may have arrived. A retry is safe: the receiver ignores duplicates."
+            }
+            RetrySafety::CheckManually => {
+                "It may have arrived, and a retry could create a duplicate."
+            }
         }
     }
 
@@ -98,7 +116,10 @@ impl RetrySafety {
     /// Whether the receiver may have the message, or a part of it.
     #[must_use]
     pub fn may_have_arrived(self) -> bool {
-        !matches!(self, RetrySafety::OrderFirst | RetrySafety::Rejected | RetrySafety::Absent)
+        !matches!(
+            self,
+            RetrySafety::OrderFirst | RetrySafety::Rejected | RetrySafety::Absent
+        )
     }
 
     /// Whether a retry needs a confirmation and a reason.
@@ -142,9 +163,16 @@ mod tests {
     #[test]
     fn a_message_possibly_at_a_previous_erp_needs_a_manual_check() {
         let order = Kind::Erp(MessageType::OrderCreated);
-        let dead_letter = DeadLetter { destination_changed: true, ..dead_letter(order, Outcome::Unknown, true) };
+        let dead_letter = DeadLetter {
+            destination_changed: true,
+            ..dead_letter(order, Outcome::Unknown, true)
+        };
         assert_eq!(
-            RetrySafety::of(&dead_letter, Status::Accepted, Some(Verification::LookupThenSend)),
+            RetrySafety::of(
+                &dead_letter,
+                Status::Accepted,
+                Some(Verification::LookupThenSend)
+            ),
             RetrySafety::CheckManually
         );
     }
@@ -155,13 +183,62 @@ mod tests {
         let payment = Kind::Erp(MessageType::PaymentReceived);
         let looks = Some(Verification::LookupThenSend);
         for (kind, outcome, in_doubt, status, how, safety) in [
-            (payment, Outcome::Unknown, true, Status::Rejected, looks, RetrySafety::OrderFirst),
-            (payment, Outcome::NotDelivered, false, Status::Accepted, looks, RetrySafety::OrderFirst),
-            (payment, Outcome::NotDelivered, false, Status::Confirmed, looks, RetrySafety::Absent),
-            (order, Outcome::Conflict, true, Status::Accepted, looks, RetrySafety::Conflict),
-            (order, Outcome::Conflict, true, Status::Accepted, Some(Verification::Manual), RetrySafety::CheckManually),
-            (order, Outcome::Rejected, false, Status::Rejected, looks, RetrySafety::Rejected),
-            (order, Outcome::Unknown, true, Status::Accepted, looks, RetrySafety::LookupFirst),
+            (
+                payment,
+                Outcome::Unknown,
+                true,
+                Status::Rejected,
+                looks,
+                RetrySafety::OrderFirst,
+            ),
+            (
+                payment,
+                Outcome::NotDelivered,
+                false,
+                Status::Accepted,
+                looks,
+                RetrySafety::OrderFirst,
+            ),
+            (
+                payment,
+                Outcome::NotDelivered,
+                false,
+                Status::Confirmed,
+                looks,
+                RetrySafety::Absent,
+            ),
+            (
+                order,
+                Outcome::Conflict,
+                true,
+                Status::Accepted,
+                looks,
+                RetrySafety::Conflict,
+            ),
+            (
+                order,
+                Outcome::Conflict,
+                true,
+                Status::Accepted,
+                Some(Verification::Manual),
+                RetrySafety::CheckManually,
+            ),
+            (
+                order,
+                Outcome::Rejected,
+                false,
+                Status::Rejected,
+                looks,
+                RetrySafety::Rejected,
+            ),
+            (
+                order,
+                Outcome::Unknown,
+                true,
+                Status::Accepted,
+                looks,
+                RetrySafety::LookupFirst,
+            ),
             (
                 order,
                 Outcome::Unknown,
@@ -170,9 +247,30 @@ mod tests {
                 Some(Verification::LookupAndWait),
                 RetrySafety::LookupFirst,
             ),
-            (order, Outcome::Unknown, true, Status::Accepted, Some(Verification::Resend), RetrySafety::Deduplicated),
-            (order, Outcome::Unknown, true, Status::Accepted, Some(Verification::Manual), RetrySafety::CheckManually),
-            (Kind::Mail, Outcome::Unknown, true, Status::Confirmed, None, RetrySafety::CheckManually),
+            (
+                order,
+                Outcome::Unknown,
+                true,
+                Status::Accepted,
+                Some(Verification::Resend),
+                RetrySafety::Deduplicated,
+            ),
+            (
+                order,
+                Outcome::Unknown,
+                true,
+                Status::Accepted,
+                Some(Verification::Manual),
+                RetrySafety::CheckManually,
+            ),
+            (
+                Kind::Mail,
+                Outcome::Unknown,
+                true,
+                Status::Confirmed,
+                None,
+                RetrySafety::CheckManually,
+            ),
         ] {
             assert_eq!(
                 RetrySafety::of(&dead_letter(kind, outcome, in_doubt), status, how),

@@ -27,8 +27,15 @@ pub struct ShopIssuesView {
 }
 
 /// Builds the views of these issues.
-pub fn read(db: &mut Db, tenant_id: &TenantId, found: Vec<ShopIssues>) -> Result<Vec<ShopIssuesView>, DbError> {
-    let ids: Vec<&OrderId> = found.iter().filter_map(|open| open.order_id.as_ref()).collect();
+pub fn read(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    found: Vec<ShopIssues>,
+) -> Result<Vec<ShopIssuesView>, DbError> {
+    let ids: Vec<&OrderId> = found
+        .iter()
+        .filter_map(|open| open.order_id.as_ref())
+        .collect();
     let orders = queries::entries(db, tenant_id, &ids)?;
     let sites = Sites::read(db, tenant_id)?;
     let is_checked = verdicts::checking(db, tenant_id)? != Checking::Unsupported;
@@ -40,23 +47,42 @@ pub fn read(db: &mut Db, tenant_id: &TenantId, found: Vec<ShopIssues>) -> Result
 }
 
 impl ShopIssuesView {
-    fn new(open: ShopIssues, order: Option<&Entry>, sites: &Sites, is_checked: bool) -> ShopIssuesView {
+    fn new(
+        open: ShopIssues,
+        order: Option<&Entry>,
+        sites: &Sites,
+        is_checked: bool,
+    ) -> ShopIssuesView {
         let summary = open.summary.clone();
         let external_id = open.external_order_id.as_deref();
         let mut links = match order {
             Some(order) => sites.links(order, false),
-            None => Links { shop: external_id.and_then(|id| sites.in_shop(&open.channel, id)), erp: None },
+            None => Links {
+                shop: external_id.and_then(|id| sites.in_shop(&open.channel, id)),
+                erp: None,
+            },
         };
         // This link comes from the shop, and a browser would also follow `javascript:`.
-        let reported = summary.link.filter(|link| link.starts_with("https://") || link.starts_with("http://"));
+        let reported = summary
+            .link
+            .filter(|link| link.starts_with("https://") || link.starts_with("http://"));
         links.shop = links.shop.or(reported);
         let has_shop_order = external_id.is_some() && sites.shop(&open.channel).is_some();
-        let is_of_inbox = has_shop_order && open.issues.iter().any(|issue| issue.code.is_of_inbox());
+        let is_of_inbox =
+            has_shop_order && open.issues.iter().any(|issue| issue.code.is_of_inbox());
         let number = summary.number.or(order.map(|order| order.number.clone()));
         ShopIssuesView {
-            number: number.or(external_id.map(str::to_owned)).unwrap_or_default(),
-            customer: summary.customer.or(order.map(|order| order.customer.clone())).unwrap_or_default(),
-            total: summary.amount.or(order.map(|order| order.total.clone())).unwrap_or_default(),
+            number: number
+                .or(external_id.map(str::to_owned))
+                .unwrap_or_default(),
+            customer: summary
+                .customer
+                .or(order.map(|order| order.customer.clone()))
+                .unwrap_or_default(),
+            total: summary
+                .amount
+                .or(order.map(|order| order.total.clone()))
+                .unwrap_or_default(),
             links,
             allows_recheck: is_of_inbox || (is_checked && order.is_some()),
             open,
@@ -80,12 +106,18 @@ impl ShopIssuesView {
 
     /// Whether it has a difference between the shop and the ERP, which can be accepted.
     pub fn has_difference(&self) -> bool {
-        self.open.issues.iter().any(|issue| issue.code.is_difference())
+        self.open
+            .issues
+            .iter()
+            .any(|issue| issue.code.is_difference())
     }
 
     /// Whether it has nothing but differences.
     pub fn is_difference(&self) -> bool {
-        self.open.issues.iter().all(|issue| issue.code.is_difference())
+        self.open
+            .issues
+            .iter()
+            .all(|issue| issue.code.is_difference())
     }
 
     /// Whether closing it would let an underpaid order ship.
@@ -99,7 +131,8 @@ impl ShopIssuesView {
         if self.is_unpaid() {
             return Some((path, "Record a further payment"));
         }
-        self.has(IssueCode::PaidNotRefunded).then_some((path, "Record money returned outside the shop"))
+        self.has(IssueCode::PaidNotRefunded)
+            .then_some((path, "Record money returned outside the shop"))
     }
 
     fn has(&self, code: IssueCode) -> bool {
@@ -115,17 +148,30 @@ impl ShopIssuesView {
                 issue.clone().value("see the table").main_text()
             }
         };
-        self.open.issues.iter().map(text).filter(|text| !text.is_empty()).collect()
+        self.open
+            .issues
+            .iter()
+            .map(text)
+            .filter(|text| !text.is_empty())
+            .collect()
     }
 
     /// The errors and commands that go with the issues.
     pub fn technical_texts(&self) -> Vec<String> {
-        self.open.issues.iter().filter_map(Issue::technical_text).collect()
+        self.open
+            .issues
+            .iter()
+            .filter_map(Issue::technical_text)
+            .collect()
     }
 
     /// The changed values, each with its label.
     pub fn changes(&self) -> Vec<(String, &Difference)> {
-        let changes = self.open.issues.iter().flat_map(|issue| &issue.params.changes);
+        let changes = self
+            .open
+            .issues
+            .iter()
+            .flat_map(|issue| &issue.params.changes);
         changes.map(|change| (label(change), change)).collect()
     }
 }
@@ -147,17 +193,25 @@ fn label(Difference { field, line, .. }: &Difference) -> String {
         Field::Hold => "Payment method",
         Field::CreditNote => "Credit note",
     };
-    if line.is_empty() { name.to_owned() } else { format!("{name} of {line}") }
+    if line.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{name} of {line}")
+    }
 }
 
 /// The heading under which the issues with this code are listed.
 fn topic(code: IssueCode) -> &'static str {
     use IssueCode as C;
     match code {
-        C::InternalError | C::ShopKeyRevoked | C::EventUnreadable => "A webhook could not be processed",
-        C::StaleSnapshot | C::OrderIdReused | C::OrderUnreadable | C::OrderIncomplete | C::ImportRejected => {
-            "The shop's order could not be imported"
+        C::InternalError | C::ShopKeyRevoked | C::EventUnreadable => {
+            "A webhook could not be processed"
         }
+        C::StaleSnapshot
+        | C::OrderIdReused
+        | C::OrderUnreadable
+        | C::OrderIncomplete
+        | C::ImportRejected => "The shop's order could not be imported",
         C::UnknownStatus
         | C::PurchaseDateUnknown
         | C::PurchaseBackdated

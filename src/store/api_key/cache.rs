@@ -16,7 +16,10 @@ pub const TTL: Duration = Duration::from_secs(1);
 
 /// The keys that were valid when last checked, by key hash. Unknown keys are not cached, so clients
 /// cannot grow the map.
-#[allow(missing_debug_implementations, reason = "the pool does not implement Debug")]
+#[allow(
+    missing_debug_implementations,
+    reason = "the pool does not implement Debug"
+)]
 pub struct KeyCache {
     pool: Pool,
     timeout: Duration,
@@ -32,7 +35,11 @@ impl KeyCache {
     /// `timeout` bounds the wait for another request's refresh of the same key.
     #[must_use]
     pub fn new(pool: Pool, timeout: Duration) -> KeyCache {
-        KeyCache { pool, timeout, entries: Mutex::default() }
+        KeyCache {
+            pool,
+            timeout,
+            entries: Mutex::default(),
+        }
     }
 
     /// The owner of the key with this hash, or `None` if the key is unknown, revoked or expired.
@@ -43,13 +50,18 @@ impl KeyCache {
         let requested_at = Instant::now();
         let cached = self.entries().get(key_hash).cloned();
         let Some(cached) = cached else {
-            let Some(entry) = self.query(key_hash).await? else { return Ok(None) };
+            let Some(entry) = self.query(key_hash).await? else {
+                return Ok(None);
+            };
             let principal = Arc::clone(&entry.principal);
-            self.entries().insert(key_hash.to_owned(), Arc::new(AsyncMutex::new(entry)));
+            self.entries()
+                .insert(key_hash.to_owned(), Arc::new(AsyncMutex::new(entry)));
             return Ok(Some(principal));
         };
         // One request refreshes an expired entry while the others wait for the lock.
-        let mut entry = tokio::time::timeout(self.timeout, cached.lock()).await.map_err(|_| DbError::Busy)?;
+        let mut entry = tokio::time::timeout(self.timeout, cached.lock())
+            .await
+            .map_err(|_| DbError::Busy)?;
         if requested_at >= entry.queried_at + TTL {
             let Some(fresh) = self.query(key_hash).await? else {
                 self.entries().remove(key_hash);
@@ -64,7 +76,10 @@ impl KeyCache {
         let key_hash = key_hash.to_owned();
         let query = move |db: &mut _| {
             let queried_at = Instant::now();
-            Ok(find_valid(db, &key_hash)?.map(|principal| Entry { principal: Arc::new(principal), queried_at }))
+            Ok(find_valid(db, &key_hash)?.map(|principal| Entry {
+                principal: Arc::new(principal),
+                queried_at,
+            }))
         };
         self.pool.run(query).await
     }

@@ -11,7 +11,12 @@ use crate::id::TenantId;
 use crate::on_db;
 
 /// Creates the client and a key for it. Returns the key's hash; the key itself is discarded.
-pub fn issue(db: &mut Db, tenant_id: &TenantId, client_id: &str, scopes: &[&str]) -> Result<String, DbError> {
+pub fn issue(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    client_id: &str,
+    scopes: &[&str],
+) -> Result<String, DbError> {
     let key_hash = hash(&secret()?);
     store(db, &key_hash, tenant_id, client_id, scopes, None)?;
     Ok(key_hash)
@@ -29,14 +34,27 @@ pub fn owner(db: &mut Db, key_hash: &str) -> Result<Principal, DbError> {
 
 /// The principal of a client's key with these scopes, even if it is revoked. Issues a key if the
 /// client has none.
-pub fn of_client(db: &mut Db, tenant_id: &TenantId, client_id: &str, scopes: &[&str]) -> Result<Principal, DbError> {
+pub fn of_client(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    client_id: &str,
+    scopes: &[&str],
+) -> Result<Principal, DbError> {
     let found = best_key(db, tenant_id, client_id, scopes)?;
-    let key_hash = found.map_or_else(|| issue(db, tenant_id, client_id, scopes), |(key_hash, _)| Ok(key_hash))?;
+    let key_hash = found.map_or_else(
+        || issue(db, tenant_id, client_id, scopes),
+        |(key_hash, _)| Ok(key_hash),
+    )?;
     owner(db, &key_hash)
 }
 
 /// Issues a new key with these scopes if all of the client's existing ones are revoked.
-pub fn renew(db: &mut Db, tenant_id: &TenantId, client_id: &str, scopes: &[&str]) -> Result<(), DbError> {
+pub fn renew(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    client_id: &str,
+    scopes: &[&str],
+) -> Result<(), DbError> {
     if best_key(db, tenant_id, client_id, scopes)?.is_some_and(|(_, is_valid)| !is_valid) {
         issue(db, tenant_id, client_id, scopes)?;
     }

@@ -27,7 +27,11 @@ impl UsedKeys {
     /// Returns the hashes and empties the set.
     #[must_use]
     pub fn take(&self) -> Vec<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).drain().collect()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .drain()
+            .collect()
     }
 }
 

@@ -72,19 +72,30 @@ impl Destination {
         if text.starts_with(SHOP) {
             return ArrayString::from(text).ok().map(Destination::Shop);
         }
-        Destination::FIXED.iter().copied().find(|fixed| fixed.as_str() == text)
+        Destination::FIXED
+            .iter()
+            .copied()
+            .find(|fixed| fixed.as_str() == text)
     }
 
     /// The destination whose connection this one uses.
     #[must_use]
     pub fn connection(self) -> Destination {
-        if self == Destination::Refunds { Destination::Erp } else { self }
+        if self == Destination::Refunds {
+            Destination::Erp
+        } else {
+            self
+        }
     }
 
     /// All destinations that share this connection.
     #[must_use]
     pub fn sharing(self) -> Vec<Destination> {
-        if self.connection() == Destination::Erp { vec![Destination::Erp, Destination::Refunds] } else { vec![self] }
+        if self.connection() == Destination::Erp {
+            vec![Destination::Erp, Destination::Refunds]
+        } else {
+            vec![self]
+        }
     }
 }
 

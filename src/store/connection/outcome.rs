@@ -33,12 +33,20 @@ impl Outcome {
         match result {
             Ok(receipt) if receipt.before => Outcome::AlreadyThere,
             Ok(_) => Outcome::Delivered,
-            Err(Failure::Rejected(_) | Failure::Unmapped { kind: FailureKind::Rejected, .. }) => Outcome::Rejected,
+            Err(
+                Failure::Rejected(_)
+                | Failure::Unmapped {
+                    kind: FailureKind::Rejected,
+                    ..
+                },
+            ) => Outcome::Rejected,
             Err(Failure::Conflict(_) | Failure::Unmapped { .. }) => Outcome::Conflict,
             Err(Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_)) => {
                 Outcome::Misconfigured
             }
-            Err(Failure::NotDelivered(_) | Failure::Crashed(_) | Failure::NoDestination) => Outcome::NotDelivered,
+            Err(Failure::NotDelivered(_) | Failure::Crashed(_) | Failure::NoDestination) => {
+                Outcome::NotDelivered
+            }
             Err(Failure::Unavailable { .. } | Failure::StaleLookup) => Outcome::Unavailable,
             Err(Failure::Unknown(_)) => Outcome::Unknown,
         }

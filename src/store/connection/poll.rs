@@ -25,13 +25,19 @@ const REWIND: Duration = Duration::from_hours(14 * 24);
 #[diesel::dsl::auto_type(no_type_alias)]
 fn is_due(now: Timestamp) -> _ {
     let too_far: Timestamp = now + 2 * INTERVAL;
-    next_poll_at.is_null().or(next_poll_at.le(now)).or(next_poll_at.gt(too_far))
+    next_poll_at
+        .is_null()
+        .or(next_poll_at.le(now))
+        .or(next_poll_at.gt(too_far))
 }
 
 /// The connections to ERPs of these kinds whose poll is due.
 pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
     let now = db.now()?;
-    let all = table.filter(destination.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
+    let all = table
+        .filter(destination.eq(Destination::Erp))
+        .filter(kind.eq_any(kinds))
+        .filter(is_due(now));
     let all = all.filter(paused_at.is_null());
     Ok(on_db!(db, conn => all.select(Connection::as_select()).load(conn))?)
 }
@@ -72,7 +78,9 @@ pub fn end(
 /// Moves the cursor back by 14 days. After a restore, polls skip the sales of lost orders until the
 /// shop resends them, so that period has to be read again.
 pub fn rewind(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbError> {
-    let Some(until) = erp.polled_until else { return Ok(()) };
+    let Some(until) = erp.polled_until else {
+        return Ok(());
+    };
     // The value must change, or a running poll would overwrite it.
     let back = (now - REWIND).min(until - Duration::from_secs(1));
     let row = table.find((&erp.tenant_id, Destination::Erp));
@@ -82,5 +90,7 @@ pub fn rewind(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbErr
 
 /// The cursor of each tenant whose ERP is polled.
 pub fn progress(db: &mut Db) -> Result<Vec<(TenantId, Option<Timestamp>)>, DbError> {
-    Ok(on_db!(db, conn => table.filter(polled_until.is_not_null()).select((tenant_id, polled_until)).load(conn))?)
+    Ok(
+        on_db!(db, conn => table.filter(polled_until.is_not_null()).select((tenant_id, polled_until)).load(conn))?,
+    )
 }

@@ -37,12 +37,24 @@ impl Template {
     /// The template's source in a language.
     fn source(self, locale: Locale) -> &'static str {
         match (self, locale) {
-            (Template::OrderConfirmation, Locale::En) => include_str!("templates/en/order-confirmation.txt"),
-            (Template::OrderConfirmation, Locale::De) => include_str!("templates/de/order-confirmation.txt"),
-            (Template::OrderCancelled, Locale::En) => include_str!("templates/en/order-cancelled.txt"),
-            (Template::OrderCancelled, Locale::De) => include_str!("templates/de/order-cancelled.txt"),
-            (Template::PaymentReceived, Locale::En) => include_str!("templates/en/payment-received.txt"),
-            (Template::PaymentReceived, Locale::De) => include_str!("templates/de/payment-received.txt"),
+            (Template::OrderConfirmation, Locale::En) => {
+                include_str!("templates/en/order-confirmation.txt")
+            }
+            (Template::OrderConfirmation, Locale::De) => {
+                include_str!("templates/de/order-confirmation.txt")
+            }
+            (Template::OrderCancelled, Locale::En) => {
+                include_str!("templates/en/order-cancelled.txt")
+            }
+            (Template::OrderCancelled, Locale::De) => {
+                include_str!("templates/de/order-cancelled.txt")
+            }
+            (Template::PaymentReceived, Locale::En) => {
+                include_str!("templates/en/payment-received.txt")
+            }
+            (Template::PaymentReceived, Locale::De) => {
+                include_str!("templates/de/payment-received.txt")
+            }
         }
     }
 }
@@ -51,8 +63,16 @@ impl Locale {
     /// The customer's language, ignoring its region. Falls back to English.
     #[must_use]
     pub fn of_order(order: &Order) -> Locale {
-        let preferred = order.customer.as_ref().and_then(|customer| customer.locale.as_deref()).unwrap_or_default();
-        let language = preferred.split(['-', '_']).next().unwrap_or_default().to_ascii_lowercase();
+        let preferred = order
+            .customer
+            .as_ref()
+            .and_then(|customer| customer.locale.as_deref())
+            .unwrap_or_default();
+        let language = preferred
+            .split(['-', '_'])
+            .next()
+            .unwrap_or_default()
+            .to_ascii_lowercase();
         Locale::from_text(&language).unwrap_or(Locale::En)
     }
 }
@@ -99,7 +119,8 @@ struct LineContext {
 /// [`DbError::Bug`] if the template fails to render or the order is unreadable.
 pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text, DbError> {
     let bug = |what: &str| DbError::Bug(format!("the message {template} in {locale} {what}"));
-    let context = context(facts, locale).ok_or_else(|| bug("is about an order that cannot be read"))?;
+    let context =
+        context(facts, locale).ok_or_else(|| bug("is about an order that cannot be read"))?;
     let mut environment = Environment::empty();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_auto_escape_callback(|_| AutoEscape::None);
@@ -107,17 +128,30 @@ pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text
     environment.set_lstrip_blocks(true);
     let filled = environment.render_named_str(template.as_str(), template.source(locale), context);
     let filled = filled.map_err(|error| bug(&format!("cannot be rendered: {error}")))?;
-    let (subject, body) = filled.split_once("\n\n").ok_or_else(|| bug("has no subject"))?;
-    Ok(Text { subject: one_line(subject), body: format!("{}\n", body.trim_end()) })
+    let (subject, body) = filled
+        .split_once("\n\n")
+        .ok_or_else(|| bug("has no subject"))?;
+    Ok(Text {
+        subject: one_line(subject),
+        body: format!("{}\n", body.trim_end()),
+    })
 }
 
 fn context(facts: Facts<'_>, locale: Locale) -> Option<Context> {
     let order = facts.order;
     let currency = Currency::from_code(&order.currency)?;
     let money = |amount: Decimal| localised(&currency.format_amount(amount), locale);
-    let number = order.external_order_number.as_deref().or(order.external_order_id.as_deref());
+    let number = order
+        .external_order_number
+        .as_deref()
+        .or(order.external_order_id.as_deref());
     let line = |line: &OrderLine| LineContext {
-        title: one_line(line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str())),
+        title: one_line(
+            line.name
+                .as_deref()
+                .or(line.sku.as_deref())
+                .unwrap_or(line.kind.as_str()),
+        ),
         qty: localised(&line.qty.to_string(), locale),
         total: line.total.map(money),
     };
@@ -149,12 +183,17 @@ mod tests {
         {"kind":"shipping","qty":"1","total":"4.125"},{"kind":"product","sku":"T-1","qty":"0.5"}]"#;
 
     fn read(text: &str) -> Order {
-        Order::read(&json::parse(text.as_bytes()).expect("the test writes JSON")).expect("it can be read")
+        Order::read(&json::parse(text.as_bytes()).expect("the test writes JSON"))
+            .expect("it can be read")
     }
 
     fn filled(template: Template, locale: Locale, fields: &str, lines: &str) -> Text {
         let order = read(&format!(r#"{{{fields}"currency":"EUR","items":{lines}}}"#));
-        let facts = Facts { order_id: "ord_1", order: &order, paid_amount: "12.5" };
+        let facts = Facts {
+            order_id: "ord_1",
+            order: &order,
+            paid_amount: "12.5",
+        };
         fill(template, locale, facts).unwrap_or_else(|error| panic!("{template} {locale}: {error}"))
     }
 
@@ -168,7 +207,10 @@ mod tests {
                         let text = filled(*template, *locale, document, lines);
                         assert!(text.subject.contains(number), "{text:?}");
                         assert!(!text.subject.contains(char::is_control), "{text:?}");
-                        assert!(text.body.contains(number) && !text.body.contains("\n\n\n"), "{text:?}");
+                        assert!(
+                            text.body.contains(number) && !text.body.contains("\n\n\n"),
+                            "{text:?}"
+                        );
                     }
                 }
             }
@@ -189,7 +231,10 @@ mod tests {
             assert!(english.contains(part), "{part} is not in {english}");
         }
         let german = filled(Template::PaymentReceived, Locale::De, document, LINES).body;
-        assert!(german.contains("12,50 EUR") && german.contains("44,00 EUR"), "{german}");
+        assert!(
+            german.contains("12,50 EUR") && german.contains("44,00 EUR"),
+            "{german}"
+        );
     }
 
     #[test]
@@ -201,7 +246,11 @@ mod tests {
             (r#"{"locale":""}"#, Locale::En),
             ("{}", Locale::En),
         ] {
-            assert_eq!(Locale::of_order(&read(&format!(r#"{{"customer":{customer}}}"#))), locale, "{customer}");
+            assert_eq!(
+                Locale::of_order(&read(&format!(r#"{{"customer":{customer}}}"#))),
+                locale,
+                "{customer}"
+            );
         }
     }
 }

@@ -31,7 +31,11 @@ pub fn list(db: &mut Db, tenant_id: &TenantId, limit: usize) -> Result<Vec<Strin
 
 /// When a channel's newest order was created. Orders dated in the future by a wrong clock are
 /// ignored, because they would hide that the channel has gone silent.
-pub fn last_order(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<Option<db::Timestamp>, DbError> {
+pub fn last_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+) -> Result<Option<db::Timestamp>, DbError> {
     let soon = db.now()? + chrono::TimeDelta::minutes(1);
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))

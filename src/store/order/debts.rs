@@ -28,20 +28,36 @@ pub(super) struct Columns {
 impl Columns {
     pub(super) fn of(ledger: &Ledger) -> Columns {
         let debt = minor_units(ledger.debt(), ledger.order.minor_digits());
-        Columns { payment_status: ledger.payment_status().as_str(), debt }
+        Columns {
+            payment_status: ledger.payment_status().as_str(),
+            debt,
+        }
     }
 }
 
 /// An amount in minor units, such as cents. It saturates.
 #[must_use]
 pub fn minor_units(amount: Decimal, minor_digits: u32) -> i64 {
-    let units = amount.saturating_mul(Decimal::from(10_i64.pow(minor_digits))).round();
-    i64::try_from(units).unwrap_or(if amount.is_sign_negative() { -i64::MAX } else { i64::MAX })
+    let units = amount
+        .saturating_mul(Decimal::from(10_i64.pow(minor_digits)))
+        .round();
+    i64::try_from(units).unwrap_or(if amount.is_sign_negative() {
+        -i64::MAX
+    } else {
+        i64::MAX
+    })
 }
 
 /// Fills in the columns of a locked order that an earlier version has stored.
-pub fn backfill(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, ledger: &Ledger) -> Result<(), DbError> {
-    let row = orders::table.find((tenant_id, order_id)).filter(orders::payment_status.is_null());
+pub fn backfill(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    ledger: &Ledger,
+) -> Result<(), DbError> {
+    let row = orders::table
+        .find((tenant_id, order_id))
+        .filter(orders::payment_status.is_null());
     on_db!(db, conn => diesel::update(row).set(Columns::of(ledger)).execute(conn))?;
     Ok(())
 }
@@ -101,11 +117,15 @@ pub fn totals(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Debts>, DbError> 
         .load(conn))?;
     let mut totals = BTreeMap::new();
     for (code, billions, rest) in groups {
-        let currency = Currency::from_code(&code).ok_or_else(|| DbError::Bug(format!("{code} is not a currency")))?;
-        let sum =
-            (Decimal::from(billions) * Decimal::from(1_000_000_000) + Decimal::from(rest)) * currency.minor_unit();
-        let debts =
-            totals.entry(code).or_insert(Debts { currency, to_customers: Decimal::ZERO, to_shop: Decimal::ZERO });
+        let currency = Currency::from_code(&code)
+            .ok_or_else(|| DbError::Bug(format!("{code} is not a currency")))?;
+        let sum = (Decimal::from(billions) * Decimal::from(1_000_000_000) + Decimal::from(rest))
+            * currency.minor_unit();
+        let debts = totals.entry(code).or_insert(Debts {
+            currency,
+            to_customers: Decimal::ZERO,
+            to_shop: Decimal::ZERO,
+        });
         if sum.is_sign_negative() {
             debts.to_shop -= sum;
         } else {

@@ -26,27 +26,64 @@ pub fn of(order: &Order) -> BTreeSet<String> {
     let mut values = vec![order.external_order_number.clone()];
     if let Some(customer) = &order.customer {
         values.push(customer.email.clone());
-        values.extend(person(customer.first_name.as_deref(), customer.last_name.as_deref()));
+        values.extend(person(
+            customer.first_name.as_deref(),
+            customer.last_name.as_deref(),
+        ));
         values.extend(
-            customer.name.iter().flat_map(|name| [name.as_str(), last_word(name)]).map(|name| Some(name.to_owned())),
+            customer
+                .name
+                .iter()
+                .flat_map(|name| [name.as_str(), last_word(name)])
+                .map(|name| Some(name.to_owned())),
         );
-        values.push(customer.business.as_ref().and_then(|business| business.name.clone()));
+        values.push(
+            customer
+                .business
+                .as_ref()
+                .and_then(|business| business.name.clone()),
+        );
     }
-    for address in [&order.billing_address, &order.shipping_address].into_iter().flatten() {
-        values.extend(person(address.first_name.as_deref(), address.last_name.as_deref()));
+    for address in [&order.billing_address, &order.shipping_address]
+        .into_iter()
+        .flatten()
+    {
+        values.extend(person(
+            address.first_name.as_deref(),
+            address.last_name.as_deref(),
+        ));
         values.push(address.company.clone());
     }
     values.extend(order.items.iter().map(|line| line.sku.clone()));
-    values.push(order.payment.as_ref().and_then(|payment| payment.reference.clone()));
+    values.push(
+        order
+            .payment
+            .as_ref()
+            .and_then(|payment| payment.reference.clone()),
+    );
     // A lower-case id needs no term, because the indexes of `orders` find it.
-    let ids = [&order.external_order_id, &order.customer_id].into_iter().flatten();
+    let ids = [&order.external_order_id, &order.customer_id]
+        .into_iter()
+        .flatten();
     values.extend(ids.filter(|id| fold(id) != **id).cloned().map(Some));
-    values.iter().flatten().map(|value| fold(value)).filter(|term| !term.is_empty()).collect()
+    values
+        .iter()
+        .flatten()
+        .map(|value| fold(value))
+        .filter(|term| !term.is_empty())
+        .collect()
 }
 
 /// The full name and the surname.
 fn person(first: Option<&str>, last: Option<&str>) -> [Option<String>; 2] {
-    [Some(format!("{} {}", first.unwrap_or_default(), last.unwrap_or_default())), last.map(str::to_owned)]
+    [
+        Some(format!(
+            "{} {}",
+            first.unwrap_or_default(),
+            last.unwrap_or_default()
+        )),
+        last.map(str::to_owned),
+    ]
 }
 
 fn last_word(name: &str) -> &str {
@@ -55,13 +92,19 @@ fn last_word(name: &str) -> &str {
 
 /// The search terms of a tracking number. Odoo joins those of several parcels with commas.
 pub fn of_tracking(number: Option<&str>) -> impl Iterator<Item = String> {
-    let parts = number.into_iter().flat_map(|number| number.split(',').chain([number]));
+    let parts = number
+        .into_iter()
+        .flat_map(|number| number.split(',').chain([number]));
     parts.map(fold).filter(|term| !term.is_empty())
 }
 
 /// A value as it is stored and searched: in lower case, with single spaces between its words.
 fn fold(value: &str) -> String {
-    value.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+    value
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .to_lowercase()
 }
 
 diesel::define_sql_function! {
@@ -70,7 +113,12 @@ diesel::define_sql_function! {
 }
 
 /// Inserts the terms of a new order.
-pub fn insert(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, order: &Order) -> Result<(), DbError> {
+pub fn insert(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    order: &Order,
+) -> Result<(), DbError> {
     let terms: Vec<String> = of(order).into_iter().collect();
     let text = |text: &str| text.to_owned().into_sql::<Text>();
     match db {
@@ -79,15 +127,28 @@ pub fn insert(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, order: &Ord
             // and is prepared once.
             let insert = diesel::select((text(tenant_id), unnest(terms), text(order_id)))
                 .insert_into(order_names::table)
-                .into_columns((order_names::tenant_id, order_names::name, order_names::order_id));
+                .into_columns((
+                    order_names::tenant_id,
+                    order_names::name,
+                    order_names::order_id,
+                ));
             Ok(postgres.buffer(insert)?)
         }
-        Db::Citus(_) => add(db, tenant_id, terms.into_iter().map(|term| (order_id, term))),
+        Db::Citus(_) => add(
+            db,
+            tenant_id,
+            terms.into_iter().map(|term| (order_id, term)),
+        ),
         // There is no round trip to save, and only a statement for one row is prepared once.
         Db::Sqlite(conn) => terms.iter().try_for_each(|term| {
-            let row =
-                (order_names::tenant_id.eq(tenant_id), order_names::name.eq(term), order_names::order_id.eq(order_id));
-            diesel::insert_into(order_names::table).values(row).execute(conn)?;
+            let row = (
+                order_names::tenant_id.eq(tenant_id),
+                order_names::name.eq(term),
+                order_names::order_id.eq(order_id),
+            );
+            diesel::insert_into(order_names::table)
+                .values(row)
+                .execute(conn)?;
             Ok(())
         }),
     }
@@ -100,7 +161,11 @@ pub fn add<'a>(
     names: impl IntoIterator<Item = (&'a OrderId, String)>,
 ) -> Result<(), DbError> {
     let row = |(order_id, name): (&'a OrderId, String)| {
-        (order_names::tenant_id.eq(tenant_id), order_names::name.eq(fold(&name)), order_names::order_id.eq(order_id))
+        (
+            order_names::tenant_id.eq(tenant_id),
+            order_names::name.eq(fold(&name)),
+            order_names::order_id.eq(order_id),
+        )
     };
     let rows: Vec<_> = names.into_iter().map(row).collect();
     for rows in rows.chunks(BATCH_SIZE) {
@@ -114,18 +179,41 @@ pub fn add<'a>(
 
 /// Replaces the terms of `old` with those of `new`, so that erased personal data is removed here
 /// too. The order must be locked.
-pub fn replace(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, old: &Order, new: &Order) -> Result<(), DbError> {
+pub fn replace(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    old: &Order,
+    new: &Order,
+) -> Result<(), DbError> {
     // The payment reference stays, because a recorded payment may have it too.
-    let mut ended = of(&Order { payment: None, ..old.clone() });
+    let mut ended = of(&Order {
+        payment: None,
+        ..old.clone()
+    });
     let new = of(new);
     // Version 0.1 kept the spaces around an address.
-    ended.extend(old.customer.iter().filter_map(|customer| Some(customer.email.as_ref()?.to_lowercase())));
-    remove(db, tenant_id, order_id, ended.difference(&new).cloned().collect())?;
+    ended.extend(
+        old.customer
+            .iter()
+            .filter_map(|customer| Some(customer.email.as_ref()?.to_lowercase())),
+    );
+    remove(
+        db,
+        tenant_id,
+        order_id,
+        ended.difference(&new).cloned().collect(),
+    )?;
     add(db, tenant_id, new.into_iter().map(|name| (order_id, name)))
 }
 
 /// Deletes terms of a locked order.
-pub fn remove(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId, terms: Vec<String>) -> Result<(), DbError> {
+pub fn remove(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    terms: Vec<String>,
+) -> Result<(), DbError> {
     on_db!(db, conn => Unprepared(diesel::delete(order_names::table
         .filter(order_names::tenant_id.eq(tenant_id))
         .filter(order_names::name.eq_any(terms))
@@ -169,7 +257,11 @@ pub fn by_shop_id(
 /// The ids of the orders that have this value, ignoring case: the newest 1,000 of each kind of
 /// value.
 pub fn find(db: &mut Db, tenant_id: &TenantId, value: &str) -> Result<Vec<OrderId>, DbError> {
-    let of_tenant = || orders::table.filter(orders::tenant_id.eq(tenant_id)).select(orders::order_id);
+    let of_tenant = || {
+        orders::table
+            .filter(orders::tenant_id.eq(tenant_id))
+            .select(orders::order_id)
+    };
     // Version 0.1 stored order numbers in their own case.
     let mut spellings = BTreeSet::from([value.to_owned(), fold(value)]);
     // Shops print an order number with this sign.

@@ -50,7 +50,9 @@ where
     type Row = String;
 
     fn build(text: String) -> diesel::deserialize::Result<Self> {
-        Fulfilment::from_text(&text).map(Self).ok_or_else(|| format!("{text:?} is not a fulfilment").into())
+        Fulfilment::from_text(&text)
+            .map(Self)
+            .ok_or_else(|| format!("{text:?} is not a fulfilment").into())
     }
 }
 
@@ -64,7 +66,10 @@ impl OrderRow {
     /// The state that its columns describe.
     #[must_use]
     pub fn state(&self) -> OrderState {
-        let by = self.cancelled_by.as_deref().and_then(CancelledBy::from_text);
+        let by = self
+            .cancelled_by
+            .as_deref()
+            .and_then(CancelledBy::from_text);
         match self.status {
             Status::Accepted => OrderState::Accepted,
             Status::Confirmed => by.map_or(OrderState::Confirmed, OrderState::CancelDeclined),
@@ -84,8 +89,10 @@ pub fn save_state(
     ledger: &Ledger,
     now: Timestamp,
 ) -> Result<(), DbError> {
-    let given_up_at = (ledger.state == OrderState::Abandoned).then(|| row.given_up_at.unwrap_or(now));
-    let lowered_lines = (!ledger.lowered_lines.is_empty()).then(|| serde_json::json!(ledger.lowered_lines).to_string());
+    let given_up_at =
+        (ledger.state == OrderState::Abandoned).then(|| row.given_up_at.unwrap_or(now));
+    let lowered_lines = (!ledger.lowered_lines.is_empty())
+        .then(|| serde_json::json!(ledger.lowered_lines).to_string());
     let values = (
         orders::status.eq(Status::from(ledger.state)),
         orders::cancelled_by.eq(ledger.state.cancelled_by().map(CancelledBy::as_str)),
@@ -96,7 +103,10 @@ pub fn save_state(
         orders::held.eq(ledger.awaits_payment),
         orders::on_hold.eq(ledger.on_hold),
         orders::was_paid_in_full.eq(ledger.was_paid_in_full),
-        orders::returned.eq(ledger.returns.as_ref().map(|returns| returns.to_json().to_string())),
+        orders::returned.eq(ledger
+            .returns
+            .as_ref()
+            .map(|returns| returns.to_json().to_string())),
         orders::lowered_lines.eq(lowered_lines),
         orders::accepted_unpaid.eq(ledger.accepted_unpaid.map(|amount| amount.to_string())),
         debts::Columns::of(ledger),
@@ -117,8 +127,16 @@ pub fn save_exported(
 ) -> Result<(), DbError> {
     type Column<'a, DB, T> = Box<dyn BoxableExpression<orders::table, DB, SqlType = T> + 'a>;
     // An order that is already being cancelled keeps its state.
-    let next = |row: &OrderRow| row.state().apply(StateEvent::Exported).ok().map(Status::from);
-    let changed: Vec<_> = exported.iter().filter(|(row, name)| next(row).is_some() || name.is_some()).collect();
+    let next = |row: &OrderRow| {
+        row.state()
+            .apply(StateEvent::Exported)
+            .ok()
+            .map(Status::from)
+    };
+    let changed: Vec<_> = exported
+        .iter()
+        .filter(|(row, name)| next(row).is_some() || name.is_some())
+        .collect();
     if changed.is_empty() {
         return Ok(());
     }
@@ -145,5 +163,11 @@ pub fn save_exported(
             ))
             .execute(conn)
     })?;
-    names::add(db, tenant_id, changed.iter().filter_map(|(row, name)| Some((&row.order_id, (*name)?.to_owned()))))
+    names::add(
+        db,
+        tenant_id,
+        changed
+            .iter()
+            .filter_map(|(row, name)| Some((&row.order_id, (*name)?.to_owned()))),
+    )
 }

@@ -76,7 +76,11 @@ impl Event {
     /// The order that the event is about.
     #[must_use]
     pub fn order_key(&self) -> Option<OrderKey> {
-        Some(OrderKey::new(&self.tenant_id, &self.channel, self.external_order_id.as_deref()?))
+        Some(OrderKey::new(
+            &self.tenant_id,
+            &self.channel,
+            self.external_order_id.as_deref()?,
+        ))
     }
 
     /// The trace id of the event's commands, so that each operation leads back to its event.
@@ -116,7 +120,14 @@ pub fn insert(db: &mut Db, event: &Event) -> Result<(), DbError> {
 /// Stores an event about an order, without a topic.
 pub fn enqueue(db: &mut Db, key: &OrderKey, source: Source, body: String) -> Result<(), DbError> {
     let event = Event::new(&key.tenant_id, &key.channel, source, db.now()?);
-    insert(db, &Event { external_order_id: Some(key.external_order_id.clone()), body, ..event })
+    insert(
+        db,
+        &Event {
+            external_order_id: Some(key.external_order_id.clone()),
+            body,
+            ..event
+        },
+    )
 }
 
 /// The number of a shop's events that are not processed yet.
@@ -156,7 +167,9 @@ pub fn next(db: &mut Db, shop: &Shop) -> Result<Option<Event>, DbError> {
         .first(conn)
         .optional())?;
     let Some(due) = due else { return Ok(None) };
-    let Some(key) = due.order_key() else { return Ok(Some(due)) };
+    let Some(key) = due.order_key() else {
+        return Ok(Some(due));
+    };
     match first_pending(db, &key)? {
         Some(event_id) if event_id != due.event_id => find(db, &key.tenant_id, &event_id),
         _ => Ok(Some(due)),
@@ -206,7 +219,9 @@ pub fn complete(
     event_id: &str,
     forget_at: Option<Timestamp>,
 ) -> Result<bool, DbError> {
-    let row = events::table.find((tenant_id, event_id)).filter(events::due_at.is_not_null());
+    let row = events::table
+        .find((tenant_id, event_id))
+        .filter(events::due_at.is_not_null());
     let changed = on_db!(db, conn => match forget_at {
         Some(at) => {
             let processed = (events::due_at.eq(None::<Timestamp>), events::forget_at.eq(at));
@@ -221,8 +236,12 @@ pub fn complete(
 /// event was not pending any more.
 pub fn defer(db: &mut Db, event: &Event, delay: Duration) -> Result<bool, DbError> {
     let due_at = db.now()? + delay;
-    let row = events::table.find((&event.tenant_id, &event.event_id)).filter(events::due_at.is_not_null());
-    if on_db!(&mut *db, conn => diesel::update(row).set(events::due_at.eq(due_at)).execute(conn))? == 0 {
+    let row = events::table
+        .find((&event.tenant_id, &event.event_id))
+        .filter(events::due_at.is_not_null());
+    if on_db!(&mut *db, conn => diesel::update(row).set(events::due_at.eq(due_at)).execute(conn))?
+        == 0
+    {
         return Ok(false);
     }
     if let Some(key) = event.order_key() {

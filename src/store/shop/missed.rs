@@ -74,7 +74,9 @@ fn lock(paths: &Mutex<HashSet<String>>) -> MutexGuard<'_, HashSet<String>> {
 }
 
 fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<String>, DbError> {
-    let failing = shops::table.filter(shops::path.eq_any(&paths)).filter(shops::poll_error.is_not_null());
+    let failing = shops::table
+        .filter(shops::path.eq_any(&paths))
+        .filter(shops::poll_error.is_not_null());
     let failing: Vec<String> = on_db!(db, conn => failing.select(shops::path).load(conn))?;
     paths.retain(|path| !failing.contains(path));
     Ok(paths)

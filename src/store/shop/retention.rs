@@ -18,7 +18,9 @@ use crate::{email, load_skip_locked, on_db};
 /// The rows of a tenant in one of the three tables whose `forget_at` has passed.
 macro_rules! expired {
     ($table:ident, $tenant_id:expr, $now:expr) => {
-        $table::table.filter($table::tenant_id.eq($tenant_id)).filter($table::forget_at.le($now))
+        $table::table
+            .filter($table::tenant_id.eq($tenant_id))
+            .filter($table::forget_at.le($now))
     };
 }
 
@@ -44,8 +46,15 @@ pub fn count_expired(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Resul
 
 /// Removes up to `limit` expired events, snapshots or closed issues inside the caller's
 /// transaction, and returns their number. It skips locked rows.
-pub fn purge(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: i64) -> Result<usize, DbError> {
-    let due = expired!(inbox_events, tenant_id, now).order(inbox_events::forget_at).limit(limit);
+pub fn purge(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    now: Timestamp,
+    limit: i64,
+) -> Result<usize, DbError> {
+    let due = expired!(inbox_events, tenant_id, now)
+        .order(inbox_events::forget_at)
+        .limit(limit);
     let ids: Vec<String> = load_skip_locked!(&mut *db, due.select(inbox_events::event_id))?;
     if !ids.is_empty() {
         let of_tenant = inbox_events::table.filter(inbox_events::tenant_id.eq(tenant_id));
@@ -53,15 +62,23 @@ pub fn purge(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: i64) -> R
             on_db!(db, conn => diesel::delete(of_tenant.filter(inbox_events::event_id.eq_any(&ids))).execute(conn))?,
         );
     }
-    let due = expired!(issues, tenant_id, now).order(issues::forget_at).limit(limit);
+    let due = expired!(issues, tenant_id, now)
+        .order(issues::forget_at)
+        .limit(limit);
     let ids: Vec<String> = load_skip_locked!(&mut *db, due.select(issues::issue_id))?;
     if !ids.is_empty() {
         let of_tenant = issues::table.filter(issues::tenant_id.eq(tenant_id));
-        return Ok(on_db!(db, conn => diesel::delete(of_tenant.filter(issues::issue_id.eq_any(&ids))).execute(conn))?);
+        return Ok(
+            on_db!(db, conn => diesel::delete(of_tenant.filter(issues::issue_id.eq_any(&ids))).execute(conn))?,
+        );
     }
-    let due = expired!(shop_orders, tenant_id, now).order(shop_orders::forget_at).limit(limit);
-    let keys: Vec<(String, String)> =
-        load_skip_locked!(&mut *db, due.select((shop_orders::channel, shop_orders::external_order_id)))?;
+    let due = expired!(shop_orders, tenant_id, now)
+        .order(shop_orders::forget_at)
+        .limit(limit);
+    let keys: Vec<(String, String)> = load_skip_locked!(
+        &mut *db,
+        due.select((shop_orders::channel, shop_orders::external_order_id))
+    )?;
     for (channel, external_order_id) in &keys {
         drop_snapshot(db, &OrderKey::new(tenant_id, channel, external_order_id))?;
     }
@@ -71,9 +88,13 @@ pub fn purge(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: i64) -> R
 /// An imported order keeps its row, whose date and identity still reveal stale snapshots and a
 /// reused id.
 fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
-    let is_imported = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?.is_some();
+    let is_imported =
+        order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?.is_some();
     let row = of_order!(shop_orders, key);
-    let dropped = (shop_orders::snapshot.eq(None::<String>), shop_orders::forget_at.eq(None::<Timestamp>));
+    let dropped = (
+        shop_orders::snapshot.eq(None::<String>),
+        shop_orders::forget_at.eq(None::<Timestamp>),
+    );
     on_db!(db, conn => if is_imported {
         diesel::update(row).set(dropped).execute(conn)
     } else {
@@ -84,11 +105,20 @@ fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
 
 /// Finds an order with a pending event or an open issue that mentions an e-mail address. Returns
 /// `channel/id`, because such an order may not have been imported.
-pub fn find_in_progress(db: &mut Db, tenant_id: &TenantId, email: &str) -> Result<Option<String>, DbError> {
-    for spelling in email::spellings(email).iter().flat_map(|email| json_spellings(email)) {
+pub fn find_in_progress(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    email: &str,
+) -> Result<Option<String>, DbError> {
+    for spelling in email::spellings(email)
+        .iter()
+        .flat_map(|email| json_spellings(email))
+    {
         let pattern = format!("%{}%", spelling.replace('_', "|_").replace('%', "|%"));
         let mentions = |column: &str| {
-            sql::<Bool>(&format!("LOWER({column}) LIKE ")).bind::<Text, _>(pattern.clone()).sql(" ESCAPE '|'")
+            sql::<Bool>(&format!("LOWER({column}) LIKE "))
+                .bind::<Text, _>(pattern.clone())
+                .sql(" ESCAPE '|'")
         };
         let pending: Option<(String, Option<String>)> = on_db!(&mut *db, conn => inbox_events::table
             .filter(inbox_events::tenant_id.eq(tenant_id))
@@ -118,10 +148,16 @@ fn json_spellings(text: &str) -> BTreeSet<String> {
         if character.is_ascii() {
             return character.to_string();
         }
-        character.encode_utf16(&mut [0; 2]).iter().fold(String::new(), |text, unit| format!("{text}\\u{unit:04x}"))
+        character
+            .encode_utf16(&mut [0; 2])
+            .iter()
+            .fold(String::new(), |text, unit| format!("{text}\\u{unit:04x}"))
     };
     let escaped: String = text.chars().map(escape).collect();
-    [text, &escaped].into_iter().flat_map(|text| [text.to_owned(), text.replace('/', "\\/")]).collect()
+    [text, &escaped]
+        .into_iter()
+        .flat_map(|text| [text.to_owned(), text.replace('/', "\\/")])
+        .collect()
 }
 
 /// Erases what the shop sent about an order that has no pending event and no open issue. Dates

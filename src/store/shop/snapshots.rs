@@ -38,7 +38,9 @@ pub struct ShopOrder {
 
 /// Loads the row of an order.
 pub fn find(db: &mut Db, key: &OrderKey) -> Result<Option<ShopOrder>, DbError> {
-    Ok(on_db!(db, conn => of_order!(shop_orders, key).select(ShopOrder::as_select()).first(conn).optional())?)
+    Ok(
+        on_db!(db, conn => of_order!(shop_orders, key).select(ShopOrder::as_select()).first(conn).optional())?,
+    )
 }
 
 /// Up to `limit` snapshots of the orders that [hold stock](ShopOrder::holds_stock).
@@ -72,7 +74,11 @@ pub fn save(db: &mut Db, key: &OrderKey, row: &ShopOrder) -> Result<(), DbError>
 /// Sets when the snapshot of an order is dropped. One that holds stock is kept longer.
 pub(crate) fn keep_until(db: &mut Db, key: &OrderKey, forget_at: Timestamp) -> Result<(), DbError> {
     let holds_stock = find(db, key)?.is_some_and(|row| row.holds_stock);
-    let forget_at = if holds_stock { forget_at.max(db.now()? + STOCK_HOLD) } else { forget_at };
+    let forget_at = if holds_stock {
+        forget_at.max(db.now()? + STOCK_HOLD)
+    } else {
+        forget_at
+    };
     on_db!(db, conn => diesel::update(of_order!(shop_orders, key))
         .set(shop_orders::forget_at.eq(forget_at))
         .execute(conn))?;
@@ -82,8 +88,9 @@ pub(crate) fn keep_until(db: &mut Db, key: &OrderKey, forget_at: Timestamp) -> R
 /// Forgets the orders of a shop that were skipped, so that the next poll evaluates them again.
 /// Orders with an open issue stay, and so do all issues.
 pub fn delete_skipped(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
-    let imported =
-        orders::table.filter(orders::tenant_id.eq(&shop.tenant_id)).filter(orders::channel.eq(&shop.channel));
+    let imported = orders::table
+        .filter(orders::tenant_id.eq(&shop.tenant_id))
+        .filter(orders::channel.eq(&shop.channel));
     on_db!(&mut *db, conn => diesel::delete(shop_orders::table
         .filter(shop_orders::tenant_id.eq(&shop.tenant_id))
         .filter(shop_orders::channel.eq(&shop.channel))

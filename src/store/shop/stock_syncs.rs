@@ -66,7 +66,12 @@ pub struct Ending {
 
 /// Enables or resumes a sync, or changes its buffer. The time of the next round stays, because it may be the
 /// end of a lease or of a settle window.
-pub fn enable(db: &mut Db, tenant_id: &TenantId, channel: &str, buffer: i32) -> Result<(), DbError> {
+pub fn enable(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+    buffer: i32,
+) -> Result<(), DbError> {
     let now = db.now()?;
     let settings = (
         syncs::buffer.eq(buffer),
@@ -86,7 +91,9 @@ pub fn enable(db: &mut Db, tenant_id: &TenantId, channel: &str, buffer: i32) -> 
 /// Disables a sync. A running round stops before its next write. Returns `false` if it was not
 /// enabled.
 pub(crate) fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
-    let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
+    let row = syncs::table
+        .find((tenant_id, channel))
+        .filter(syncs::enabled.eq(true));
     Ok(on_db!(db, conn => diesel::update(row).set(syncs::enabled.eq(false)).execute(conn))? == 1)
 }
 
@@ -98,8 +105,13 @@ pub fn set_paused(
     channel: &str,
     paused_at: Option<Timestamp>,
 ) -> Result<bool, DbError> {
-    let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
-    Ok(on_db!(db, conn => diesel::update(row).set(syncs::paused_at.eq(paused_at)).execute(conn))? == 1)
+    let row = syncs::table
+        .find((tenant_id, channel))
+        .filter(syncs::enabled.eq(true));
+    Ok(
+        on_db!(db, conn => diesel::update(row).set(syncs::paused_at.eq(paused_at)).execute(conn))?
+            == 1,
+    )
 }
 
 /// Selects the syncs that are enabled and not paused.
@@ -110,19 +122,25 @@ fn is_active() -> _ {
 
 /// The enabled syncs of a tenant, ordered by channel.
 pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<StockSync>, DbError> {
-    let enabled = syncs::table.filter(syncs::tenant_id.eq(tenant_id)).filter(syncs::enabled.eq(true));
+    let enabled = syncs::table
+        .filter(syncs::tenant_id.eq(tenant_id))
+        .filter(syncs::enabled.eq(true));
     Ok(on_db!(db, conn => enabled.order(syncs::channel).select(StockSync::as_select()).load(conn))?)
 }
 
 /// The enabled syncs, ordered by tenant and channel.
 pub fn all(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
-    let enabled = syncs::table.filter(syncs::enabled.eq(true)).order((syncs::tenant_id, syncs::channel));
+    let enabled = syncs::table
+        .filter(syncs::enabled.eq(true))
+        .order((syncs::tenant_id, syncs::channel));
     Ok(on_db!(db, conn => enabled.select(StockSync::as_select()).load(conn))?)
 }
 
 /// The syncs whose next round is due.
 pub fn due(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
-    let due = syncs::table.filter(is_active()).filter(syncs::next_round_at.le(db.now()?));
+    let due = syncs::table
+        .filter(is_active())
+        .filter(syncs::next_round_at.le(db.now()?));
     Ok(on_db!(db, conn => due.select(StockSync::as_select()).load(conn))?)
 }
 
@@ -137,22 +155,39 @@ pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lea
         .returning((StockSync::as_select(), syncs::unverified))
         .get_result(conn)
         .optional())?;
-    Ok(claimed.map(|(sync, unverified)| Lease { sync, unverified, token }))
+    Ok(claimed.map(|(sync, unverified)| Lease {
+        sync,
+        unverified,
+        token,
+    }))
 }
 
 /// Extends a lease to `hold` from now. Returns `false` if it is lost, or the sync is disabled
 /// or paused.
-pub fn renew(db: &mut Db, Lease { sync, token, .. }: &Lease, hold: Duration) -> Result<bool, DbError> {
+pub fn renew(
+    db: &mut Db,
+    Lease { sync, token, .. }: &Lease,
+    hold: Duration,
+) -> Result<bool, DbError> {
     let until = db.now()? + hold;
     let row = syncs::table.find((&sync.tenant_id, &sync.channel));
     let leased = row.filter(syncs::lease_token.eq(token)).filter(is_active());
-    Ok(on_db!(db, conn => diesel::update(leased).set(syncs::next_round_at.eq(until)).execute(conn))? == 1)
+    Ok(
+        on_db!(db, conn => diesel::update(leased).set(syncs::next_round_at.eq(until)).execute(conn))?
+            == 1,
+    )
 }
 
 /// Records the end of a round and schedules the next, unless the lease is lost.
-pub fn release(db: &mut Db, Lease { sync, token, .. }: &Lease, ending: &Ending) -> Result<(), DbError> {
+pub fn release(
+    db: &mut Db,
+    Lease { sync, token, .. }: &Lease,
+    ending: &Ending,
+) -> Result<(), DbError> {
     let now = db.now()?;
-    let held = syncs::table.find((&sync.tenant_id, &sync.channel)).filter(syncs::lease_token.eq(token));
+    let held = syncs::table
+        .find((&sync.tenant_id, &sync.channel))
+        .filter(syncs::lease_token.eq(token));
     on_db!(db, conn => diesel::update(held)
         .set((
             syncs::lease_token.eq(None::<String>),

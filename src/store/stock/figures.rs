@@ -45,7 +45,10 @@ pub fn reported(db: &mut Db, tenant_id: &TenantId) -> Result<Figures, DbError> {
             .load(conn))?;
         let now = db.now()?;
         let levels = levels(db, tenant_id, rows, now, None)?;
-        Ok(levels.into_iter().map(|level| (level.sku.clone(), Figure::Quantity(level.balance()))).collect())
+        Ok(levels
+            .into_iter()
+            .map(|level| (level.sku.clone(), Figure::Quantity(level.balance())))
+            .collect())
     })
 }
 

@@ -101,10 +101,19 @@ fn added_by_parked_amendments(
         .load(conn))?;
     let mut added = Vec::new();
     for Amendment { payload } in amendments {
-        let content = json::parse(payload.as_bytes()).ok().map(|payload| Content::read(&payload));
-        let Some((old, new)) = content.and_then(|content| content.previous.zip(content.order)) else { continue };
+        let content = json::parse(payload.as_bytes())
+            .ok()
+            .map(|payload| Content::read(&payload));
+        let Some((old, new)) = content.and_then(|content| content.previous.zip(content.order))
+        else {
+            continue;
+        };
         let changes = diff::between(&old, &new);
-        for line in new.items.into_iter().filter(|line| line.kind == LineKind::Product) {
+        for line in new
+            .items
+            .into_iter()
+            .filter(|line| line.kind == LineKind::Product)
+        {
             let qty = changes.iter().map(|change| change.added_to(&line)).sum();
             added.push(OrderLine { qty, ..line });
         }
@@ -113,7 +122,11 @@ fn added_by_parked_amendments(
 }
 
 /// The lines that are pending for figures that were read at `since` or later.
-pub(super) fn lines(db: &mut Db, tenant_id: &TenantId, since: db::Timestamp) -> Result<Vec<OrderLine>, DbError> {
+pub(super) fn lines(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+) -> Result<Vec<OrderLine>, DbError> {
     let mut lines = added_by_parked_amendments(db, tenant_id, None)?;
     for line in load(db, tenant_id, since, None)? {
         lines.push(order::read(&line.document)?);
@@ -137,8 +150,9 @@ pub(super) fn sums(
         }
     };
     for Line { sku, qty, .. } in load(db, tenant_id, since, except)? {
-        let qty =
-            exact(&qty).ok_or_else(|| DbError::Bug("the quantity of a stored line is not a number".to_owned()))?;
+        let qty = exact(&qty).ok_or_else(|| {
+            DbError::Bug("the quantity of a stored line is not a number".to_owned())
+        })?;
         add(sku, qty.into());
     }
     for line in added_by_parked_amendments(db, tenant_id, except)? {

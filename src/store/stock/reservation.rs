@@ -52,7 +52,11 @@ pub struct Wanted<'a> {
 pub type Shortage = BTreeMap<String, Option<Quantity>>;
 
 /// Reserves all lines, or writes nothing and returns the shortage.
-pub fn reserve(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Result<(), Shortage>, DbError> {
+pub fn reserve(
+    db: &mut Db,
+    wanted: &Wanted<'_>,
+    now: db::Timestamp,
+) -> Result<Result<(), Shortage>, DbError> {
     let shortage = shortage(db, wanted, now)?;
     if !shortage.is_empty() {
         return Ok(Err(shortage));
@@ -67,7 +71,10 @@ fn shortage(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Shor
     let rows = lock(db, wanted.tenant_id, &skus)?;
     // An order must not compete with itself for the last piece.
     let levels = levels(db, wanted.tenant_id, rows, now, wanted.order_id)?;
-    let levels: BTreeMap<&str, &Level> = levels.iter().map(|level| (level.sku.as_str(), level)).collect();
+    let levels: BTreeMap<&str, &Level> = levels
+        .iter()
+        .map(|level| (level.sku.as_str(), level))
+        .collect();
     let available = |sku: &str| levels.get(sku).map(|level| level.available());
     Ok(requested
         .into_iter()
@@ -112,9 +119,24 @@ struct NewLine<'a> {
 }
 
 fn insert(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<(), DbError> {
-    let &Wanted { tenant_id, reservation_id, client_id, operation_id, order_id, expires_at, lines } = wanted;
-    let row =
-        NewReservation { tenant_id, reservation_id, client_id, operation_id, order_id, expires_at, created_at: now };
+    let &Wanted {
+        tenant_id,
+        reservation_id,
+        client_id,
+        operation_id,
+        order_id,
+        expires_at,
+        lines,
+    } = wanted;
+    let row = NewReservation {
+        tenant_id,
+        reservation_id,
+        client_id,
+        operation_id,
+        order_id,
+        expires_at,
+        created_at: now,
+    };
     on_db!(&mut *db, conn => diesel::insert_into(reservations::table).values(&row).execute(conn))?;
     let rows: Vec<NewLine<'_>> = (1..)
         .zip(lines)
@@ -152,7 +174,9 @@ impl ReservationState {
         released_at: Option<db::Timestamp>,
     ) -> ReservationState {
         match (released_at, expires_at) {
-            (Some(released_at), Some(moment)) if moment <= released_at => ReservationState::Expired(moment),
+            (Some(released_at), Some(moment)) if moment <= released_at => {
+                ReservationState::Expired(moment)
+            }
             (Some(moment), _) => ReservationState::Released(moment),
             (None, Some(moment)) if moment <= now => ReservationState::Expired(moment),
             (None, _) => ReservationState::Reserved,
@@ -187,14 +211,18 @@ pub fn release(
     reservation_id: &str,
     now: db::Timestamp,
 ) -> Result<Option<Found>, DbError> {
-    let query = reservations::table.find((tenant_id, reservation_id)).select((
-        reservations::order_id,
-        reservations::expires_at,
-        reservations::released_at,
-    ));
+    let query = reservations::table
+        .find((tenant_id, reservation_id))
+        .select((
+            reservations::order_id,
+            reservations::expires_at,
+            reservations::released_at,
+        ));
     let row = locked_on_db!(&mut *db, query, (conn, rows) =>
         rows.first::<(Option<OrderId>, Option<db::Timestamp>, Option<db::Timestamp>)>(conn).optional())?;
-    let Some((order_id, expires_at, released_at)) = row else { return Ok(None) };
+    let Some((order_id, expires_at, released_at)) = row else {
+        return Ok(None);
+    };
     let state = ReservationState::at(now, expires_at, released_at);
     // An expired reservation keeps its state, but its lines are freed too: the clock may be ahead.
     if released_at.is_none() {
@@ -249,7 +277,11 @@ pub fn holds_lines(
 }
 
 /// The number of lines in an order's reservations, in any state.
-pub fn lines_of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<i64, DbError> {
+pub fn lines_of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<i64, DbError> {
     // No join: without statistics for the tenant, PostgreSQL compares every reservation with every
     // line.
     let of_order: Vec<String> = on_db!(&mut *db, conn => Unprepared(reservations::table
@@ -267,7 +299,11 @@ pub fn lines_of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> 
         .get_result(conn))?)
 }
 
-fn free_lines(db: &mut Db, tenant_id: &TenantId, reservation_ids: &[String]) -> Result<(), DbError> {
+fn free_lines(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    reservation_ids: &[String],
+) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(reservation_lines::table
             .filter(reservation_lines::tenant_id.eq(tenant_id))
             .filter(reservation_lines::reservation_id.eq_any(reservation_ids)))
@@ -306,7 +342,11 @@ struct Row {
 }
 
 /// Finds a reservation by id, with its state at the database time.
-pub fn find(db: &mut Db, tenant_id: &TenantId, reservation_id: &str) -> Result<Option<Reservation>, DbError> {
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    reservation_id: &str,
+) -> Result<Option<Reservation>, DbError> {
     db.snapshot(|db| {
         let row = on_db!(&mut *db, conn => reservations::table
             .find((tenant_id, reservation_id))
@@ -328,7 +368,13 @@ pub fn find(db: &mut Db, tenant_id: &TenantId, reservation_id: &str) -> Result<O
             order_id: row.order_id,
             expires_at: row.expires_at,
             created_at: row.created_at,
-            lines: lines.into_iter().map(|(sku, qty)| Line { sku, qty: Quantity(qty) }).collect(),
+            lines: lines
+                .into_iter()
+                .map(|(sku, qty)| Line {
+                    sku,
+                    qty: Quantity(qty),
+                })
+                .collect(),
         }))
     })
 }

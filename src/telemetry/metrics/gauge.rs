@@ -112,12 +112,21 @@ gauges! {
 pub(super) fn registry(samples: &[Sample]) -> Registry {
     let registry = Registry::new();
     for gauge in GAUGES {
-        let help = format!("{} Database-wide: aggregate over processes with max, not sum.", gauge.help);
+        let help = format!(
+            "{} Database-wide: aggregate over processes with max, not sum.",
+            gauge.help
+        );
         let vector = IntGaugeVec::new(Opts::new(gauge.name, help), gauge.labels).expect(VALID);
         let mut values: BTreeMap<&[String], i64> = BTreeMap::new();
-        for sample in samples.iter().filter(|sample| sample.gauge.name == gauge.name) {
+        for sample in samples
+            .iter()
+            .filter(|sample| sample.gauge.name == gauge.name)
+        {
             let combine = |known: &mut i64| *known = (gauge.combine)(*known, sample.value);
-            values.entry(&sample.labels).and_modify(combine).or_insert(sample.value);
+            values
+                .entry(&sample.labels)
+                .and_modify(combine)
+                .or_insert(sample.value);
         }
         for (labels, value) in values {
             vector.with_label_values(labels).set(value);

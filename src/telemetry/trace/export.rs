@@ -10,8 +10,8 @@ use opentelemetry::{Context, Key, KeyValue};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{
-    Config, IdGenerator, RandomIdGenerator, SamplingResult, SdkTracer, SdkTracerProvider, ShouldSample, SpanData,
-    SpanExporter,
+    Config, IdGenerator, RandomIdGenerator, SamplingResult, SdkTracer, SdkTracerProvider,
+    ShouldSample, SpanData, SpanExporter,
 };
 
 use crate::telemetry::VERSION;
@@ -35,7 +35,11 @@ pub struct ExportError(#[from] opentelemetry_otlp::ExporterBuildError);
 /// The SDK quotes an invalid endpoint, which may contain a password.
 fn without_credentials(error: &opentelemetry_otlp::ExporterBuildError) -> String {
     let message = error.to_string();
-    if message.contains('@') { "the endpoint is not a valid URL".to_owned() } else { message }
+    if message.contains('@') {
+        "the endpoint is not a valid URL".to_owned()
+    } else {
+        message
+    }
 }
 
 /// The export of spans over OTLP. Dropping it sends the remaining ones.
@@ -47,9 +51,14 @@ impl Export {
     pub fn start() -> Result<Export, ExportError> {
         // For the exporter's HTTP client. This fails only if a provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let exporter = opentelemetry_otlp::SpanExporter::builder().with_http().build()?;
+        let exporter = opentelemetry_otlp::SpanExporter::builder()
+            .with_http()
+            .build()?;
         let provider = SdkTracerProvider::builder()
-            .with_batch_exporter(LoggingExporter { exporter, is_failing: AtomicBool::new(false) })
+            .with_batch_exporter(LoggingExporter {
+                exporter,
+                is_failing: AtomicBool::new(false),
+            })
             .with_id_generator(GivenTraceIds)
             .with_sampler(UuidSampler(Config::default().sampler))
             .with_resource(resource())
@@ -70,8 +79,13 @@ impl Drop for Export {
 /// What the variables say about this process, with our name if they give none.
 fn resource() -> Resource {
     let name = Resource::builder().build().get(&Key::new("service.name"));
-    let name = name.filter(|name| !name.as_str().starts_with("unknown_service")).unwrap_or_else(|| SERVICE.into());
-    Resource::builder().with_service_name(name).with_attribute(KeyValue::new("service.version", VERSION)).build()
+    let name = name
+        .filter(|name| !name.as_str().starts_with("unknown_service"))
+        .unwrap_or_else(|| SERVICE.into());
+    Resource::builder()
+        .with_service_name(name)
+        .with_attribute(KeyValue::new("service.version", VERSION))
+        .build()
 }
 
 /// Logs when exports begin to fail and when they recover. The SDK does not log through `log`.
@@ -84,8 +98,13 @@ struct LoggingExporter {
 impl SpanExporter for LoggingExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let result = self.exporter.export(batch).await;
-        match (&result, self.is_failing.swap(result.is_err(), Ordering::Relaxed)) {
-            (Err(error), false) => log::warn!(error:%; "cannot export spans; they are dropped until this recovers"),
+        match (
+            &result,
+            self.is_failing.swap(result.is_err(), Ordering::Relaxed),
+        ) {
+            (Err(error), false) => {
+                log::warn!(error:%; "cannot export spans; they are dropped until this recovers")
+            }
             (Ok(()), true) => log::info!("spans are exported again"),
             _ => {}
         }
@@ -131,6 +150,13 @@ impl ShouldSample for UuidSampler {
         // The last four bytes are random in every version that we use.
         let mut bytes = trace_id.to_bytes();
         bytes[8..].rotate_right(4);
-        self.0.should_sample(parent, TraceId::from_bytes(bytes), name, kind, attributes, links)
+        self.0.should_sample(
+            parent,
+            TraceId::from_bytes(bytes),
+            name,
+            kind,
+            attributes,
+            links,
+        )
     }
 }

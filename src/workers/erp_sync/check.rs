@@ -44,18 +44,27 @@ pub struct Ours {
 
 impl Ours {
     /// Loads the order of a sale that was requested at `read_at`.
-    pub fn load(db: &mut Db, erp: &Connection, reference: &str, read_at: Timestamp) -> Result<Option<Ours>, DbError> {
+    pub fn load(
+        db: &mut Db,
+        erp: &Connection,
+        reference: &str,
+        read_at: Timestamp,
+    ) -> Result<Option<Ours>, DbError> {
         let tenant_id = &erp.tenant_id;
         db.snapshot(|db| {
-            let Some(row) = order::by_reference(db, tenant_id, reference)? else { return Ok(None) };
+            let Some(row) = order::by_reference(db, tenant_id, reference)? else {
+                return Ok(None);
+            };
             let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;
-            let check = connectors::reports_books(erp).then(|| order_check::of_order(db, tenant_id, &row.order_id));
+            let check = connectors::reports_books(erp)
+                .then(|| order_check::of_order(db, tenant_id, &row.order_id));
             let check = check.transpose()?;
             let last = check.as_ref().and_then(|check| check.comparison.as_ref());
             let mut payments = Vec::new();
             for stored in payment::of_order(db, tenant_id, &row.order_id)? {
                 let name = stored.reference.unwrap_or(stored.payment_id);
-                let was_booked = last.is_some_and(|last| last.payments.iter().any(|booked| booked.name == name));
+                let was_booked =
+                    last.is_some_and(|last| last.payments.iter().any(|booked| booked.name == name));
                 payments.push(OurPayment {
                     name,
                     amount: order::read::<Payment>(&stored.document)?.amount,
@@ -65,10 +74,22 @@ impl Ours {
             let ledger = ledger::load(db, tenant_id, &row)?;
             // A payout is compared like a payment, under the name in its memo.
             for entry in &ledger.refunds {
-                let Some(id) = entry.refund.external_refund_id.as_ref().or(entry.id.as_ref()) else { continue };
+                let Some(id) = entry
+                    .refund
+                    .external_refund_id
+                    .as_ref()
+                    .or(entry.id.as_ref())
+                else {
+                    continue;
+                };
                 let name = format!("refund {id}");
-                let was_booked = last.is_some_and(|last| last.payments.iter().any(|booked| booked.name == name));
-                payments.push(OurPayment { name, amount: entry.refund.amount - entry.split.waived, was_booked });
+                let was_booked =
+                    last.is_some_and(|last| last.payments.iter().any(|booked| booked.name == name));
+                payments.push(OurPayment {
+                    name,
+                    amount: entry.refund.amount - entry.split.waived,
+                    was_booked,
+                });
             }
             let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
             // An operator may have mapped a product since the poll began.
@@ -81,8 +102,17 @@ impl Ours {
                 is_current: backlog != Backlog::Pending,
                 payments,
             };
-            let has_issues = !issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?.is_empty();
-            Ok(Some(Ours { row, shipments, facts, check, read_at, backlog, has_issues }))
+            let has_issues =
+                !issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?.is_empty();
+            Ok(Some(Ours {
+                row,
+                shipments,
+                facts,
+                check,
+                read_at,
+                backlog,
+                has_issues,
+            }))
         })
     }
 
@@ -90,8 +120,12 @@ impl Ours {
     /// order that is older than the connection may have gone to another ERP.
     pub(super) fn without_sale(&self, erp: &Connection) -> Option<Comparison> {
         let ledger = &self.facts.ledger;
-        let last = self.check.as_ref().and_then(|check| check.comparison.as_ref());
-        let is_settled = self.backlog == Backlog::Empty && (ledger.state.is_in_erp() || ledger.state.is_cancelled());
+        let last = self
+            .check
+            .as_ref()
+            .and_then(|check| check.comparison.as_ref());
+        let is_settled = self.backlog == Backlog::Empty
+            && (ledger.state.is_in_erp() || ledger.state.is_cancelled());
         (is_settled && (last.is_some() || self.row.created_at >= erp.created_at))
             .then(|| ledger.compare_without_sale(last.and_then(|last| last.books.as_ref())))
     }
@@ -99,7 +133,8 @@ impl Ours {
     /// Whether storing this result would change nothing. Polls overlap, so most results repeat.
     pub(super) fn is_known(&self, comparison: Option<&Comparison>) -> bool {
         let Some(check) = &self.check else {
-            return !self.has_issues && comparison.is_none_or(|comparison| comparison.differences.is_empty());
+            return !self.has_issues
+                && comparison.is_none_or(|comparison| comparison.differences.is_empty());
         };
         let is_same = match check.verdict {
             Verdict::NotChecked => comparison.is_none(),
@@ -119,28 +154,54 @@ impl Ours {
     ) -> Result<(), DbError> {
         let tenant_id = &erp.tenant_id;
         db.transaction(db::LOCK_WAIT, |db| {
-            let Some(order) = order::lock(db, tenant_id, &self.row.order_id)? else { return Ok(()) };
+            let Some(order) = order::lock(db, tenant_id, &self.row.order_id)? else {
+                return Ok(());
+            };
             let mut check = order_check::of_order(db, tenant_id, &order.order_id)?;
             let now = db.now()?;
             // Another process has read the sale after us.
-            if check.checked_at.is_some_and(|at| self.read_at < at && at <= now) {
+            if check
+                .checked_at
+                .is_some_and(|at| self.read_at < at && at <= now)
+            {
                 return Ok(());
             }
             let ledger = ledger::load(db, tenant_id, &order)?;
             let capabilities = connectors::capabilities(db, tenant_id)?;
-            let settlement = match comparison.as_ref().filter(|_| order.version == self.row.version) {
+            let settlement = match comparison
+                .as_ref()
+                .filter(|_| order.version == self.row.version)
+            {
                 Some(comparison) => {
-                    let compared = Compared { tenant_id, order: &order, ledger: &ledger, comparison };
+                    let compared = Compared {
+                        tenant_id,
+                        order: &order,
+                        ledger: &ledger,
+                        comparison,
+                    };
                     compared.settle(db, Bookkeeping::read(&erp.options), retention)?
                 }
                 None => Progress::Waiting,
             };
             check.verdict = Verdict::NotChecked;
             of_erp::update(db, tenant_id, &order, |issues| {
-                issues.replace(if self.facts.is_current { &[IssueCode::ParcelNotRecorded] } else { &[] }, parcels);
+                issues.replace(
+                    if self.facts.is_current {
+                        &[IssueCode::ParcelNotRecorded]
+                    } else {
+                        &[]
+                    },
+                    parcels,
+                );
                 if let Some(comparison) = &comparison {
                     let has_dead_letter = self.backlog == Backlog::DeadLetter;
-                    check.verdict = differences::review(issues, comparison, &ledger, capabilities, has_dead_letter);
+                    check.verdict = differences::review(
+                        issues,
+                        comparison,
+                        &ledger,
+                        capabilities,
+                        has_dead_letter,
+                    );
                     settlement.review(issues, check.verdict);
                 }
             })?;
@@ -148,12 +209,24 @@ impl Ours {
                 return Ok(());
             }
             if comparison.is_some() {
-                check = Check { comparison, checked_at: Some(self.read_at), ..check };
+                check = Check {
+                    comparison,
+                    checked_at: Some(self.read_at),
+                    ..check
+                };
             }
-            check = if order.version == self.row.version && !matches!(settlement, Progress::Queued) {
-                Check { due_at: self.next_check(&check, now), ..check }
+            check = if order.version == self.row.version && !matches!(settlement, Progress::Queued)
+            {
+                Check {
+                    due_at: self.next_check(&check, now),
+                    ..check
+                }
             } else {
-                Check { verdict: Verdict::NotChecked, due_at: Some(now), ..check }
+                Check {
+                    verdict: Verdict::NotChecked,
+                    due_at: Some(now),
+                    ..check
+                }
             };
             order_check::save(db, tenant_id, &order, &check)
         })
@@ -165,8 +238,12 @@ impl Ours {
             Some(now + unchanged_for.min(SOON))
         } else {
             // The ERP does not report the deletion of a draft, which can wait until the quarter ends.
-            let books = check.comparison.as_ref().and_then(|comparison| comparison.books.as_ref());
-            let has_draft = books.is_some_and(|books| books.documents.iter().any(|document| !document.posted));
+            let books = check
+                .comparison
+                .as_ref()
+                .and_then(|comparison| comparison.books.as_ref());
+            let has_draft =
+                books.is_some_and(|books| books.documents.iter().any(|document| !document.posted));
             (unchanged_for < RECENT || has_draft).then_some(now + DAILY)
         }
     }

@@ -6,7 +6,8 @@
 
 use connector::erp::changes::{Parcel, SoldLine};
 use model::ledger::{
-    Books, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns, StateEvent, Stop,
+    Books, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns,
+    StateEvent, Stop,
 };
 use model::order::OrderLine;
 use rust_decimal::Decimal;
@@ -76,8 +77,10 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
     let lines = sale.match_lines(&facts.ledger.order, &facts.mappings);
     let mut ledger = facts.ledger.clone();
     let mut actions = shipments(sale, &lines, facts, &mut ledger);
-    let is_finish_recorded =
-        ledger.fulfilment == Fulfilment::Shipped || actions.iter().any(|action| matches!(action, Action::Ship(_)));
+    let is_finish_recorded = ledger.fulfilment == Fulfilment::Shipped
+        || actions
+            .iter()
+            .any(|action| matches!(action, Action::Ship(_)));
     ledger.returns = returns(sale, &lines, &ledger);
     if ledger.returns != facts.ledger.returns {
         actions.extend(ledger.returns.clone().map(Action::Return));
@@ -95,9 +98,14 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
         actions.push(Action::Cancel);
     }
     let comparison = ledger.compare(&theirs);
-    let is_delivered = sale.is_finished && !sale.cancelled && (!sale.parcels.is_empty() || !is_short(&comparison));
+    let is_delivered =
+        sale.is_finished && !sale.cancelled && (!sale.parcels.is_empty() || !is_short(&comparison));
     // After a full refund the shop has settled everything with the customer.
-    if is_delivered && !is_finish_recorded && ledger.state.is_in_erp() && !ledger.balance().is_refunded_in_full() {
+    if is_delivered
+        && !is_finish_recorded
+        && ledger.state.is_in_erp()
+        && !ledger.balance().is_refunded_in_full()
+    {
         actions.push(Action::Fulfil);
     }
     actions.push(Action::Compare(Box::new(comparison)));
@@ -107,11 +115,20 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
 /// The comparison of a plan, if the order was ready for one.
 #[must_use]
 pub fn comparison(actions: &[Action]) -> Option<&Comparison> {
-    actions.iter().find_map(|action| if let Action::Compare(comparison) = action { Some(&**comparison) } else { None })
+    actions.iter().find_map(|action| {
+        if let Action::Compare(comparison) = action {
+            Some(&**comparison)
+        } else {
+            None
+        }
+    })
 }
 
 fn is_short(comparison: &Comparison) -> bool {
-    comparison.differences.iter().any(|difference| difference.kind == DifferenceKind::Shortfall)
+    comparison
+        .differences
+        .iter()
+        .any(|difference| difference.kind == DifferenceKind::Shortfall)
 }
 
 /// The sale in terms of the order's lines and payments.
@@ -119,16 +136,39 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
     let goods = |&(line, sold): &Line<'a>| {
         let goods = sold.map(|sold| sold.goods(Some(line))).unwrap_or_default();
         let has_no_delivery = sale.is_finished || (sold.is_none() && sale.books.is_some());
-        (line, ErpGoods { open: goods.open.or(has_no_delivery.then_some(Decimal::ZERO)), ..goods })
+        (
+            line,
+            ErpGoods {
+                open: goods.open.or(has_no_delivery.then_some(Decimal::ZERO)),
+                ..goods
+            },
+        )
     };
     let is_ordered = |sold: &SoldLine| {
-        lines.iter().any(|(_, matched)| matched.is_some_and(|matched| matched.id == sold.id))
-            || sold.line_id.as_ref().is_some_and(|line_id| facts.ledger.order.line(line_id).is_some())
+        lines
+            .iter()
+            .any(|(_, matched)| matched.is_some_and(|matched| matched.id == sold.id))
+            || sold
+                .line_id
+                .as_ref()
+                .is_some_and(|line_id| facts.ledger.order.line(line_id).is_some())
     };
-    let others = sale.lines.iter().filter(|sold| !sold.is_service && !sold.is_free && !is_ordered(sold));
-    let others = others.map(|sold| (sold.name.clone().or(sold.sku.clone()).unwrap_or_default(), sold.goods(None)));
+    let others = sale
+        .lines
+        .iter()
+        .filter(|sold| !sold.is_service && !sold.is_free && !is_ordered(sold));
+    let others = others.map(|sold| {
+        (
+            sold.name.clone().or(sold.sku.clone()).unwrap_or_default(),
+            sold.goods(None),
+        )
+    });
     let payment = |ours: &OurPayment| {
-        let booked = sale.payments.as_ref()?.iter().find(|booked| booked.name == ours.name);
+        let booked = sale
+            .payments
+            .as_ref()?
+            .iter()
+            .find(|booked| booked.name == ours.name);
         (booked.is_some() || ours.was_booked).then(|| ComparedPayment {
             name: ours.name.clone(),
             shop: ours.amount,
@@ -137,8 +177,10 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
         })
     };
     let is_compared = |name: &String| facts.payments.iter().any(|ours| ours.name == *name);
-    let possible_duplicates =
-        sale.possible_duplicates.iter().filter(|payout| !payout.name.as_ref().is_some_and(is_compared));
+    let possible_duplicates = sale
+        .possible_duplicates
+        .iter()
+        .filter(|payout| !payout.name.as_ref().is_some_and(is_compared));
     let possible_duplicates = possible_duplicates.map(|payout| ComparedPayment {
         name: payout.number.clone(),
         shop: Decimal::ZERO,
@@ -147,17 +189,39 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
     });
     // The goods of an order that is refunded in full are held for good.
     let is_called_off = facts.ledger.stop() == Some(Stop::Refunded);
-    let never_invoiced = if is_called_off { sale.invoiced_on_release } else { Decimal::ZERO };
-    let is_all_back = !sale.returns.is_empty() && sale.lines.iter().all(|sold| sold.goods(None).kept().is_zero());
+    let never_invoiced = if is_called_off {
+        sale.invoiced_on_release
+    } else {
+        Decimal::ZERO
+    };
+    let is_all_back = !sale.returns.is_empty()
+        && sale
+            .lines
+            .iter()
+            .all(|sold| sold.goods(None).kept().is_zero());
     ErpSale {
         is_cancelled: sale.cancelled,
         is_finished: sale.is_finished || is_called_off,
         customer_has_goods: !sale.parcels.is_empty() && !is_all_back,
         dispatch: sale.dispatch,
-        lines: lines.iter().filter(|line| !is_service(line)).map(goods).collect(),
-        other_lines: others.filter(|(_, goods)| !goods.shipped.is_zero() || goods.open > Some(Decimal::ZERO)).collect(),
-        books: sale.books.clone().map(|books| Books { to_invoice: books.to_invoice - never_invoiced, ..books }),
-        payments: facts.payments.iter().filter_map(payment).chain(possible_duplicates).collect(),
+        lines: lines
+            .iter()
+            .filter(|line| !is_service(line))
+            .map(goods)
+            .collect(),
+        other_lines: others
+            .filter(|(_, goods)| !goods.shipped.is_zero() || goods.open > Some(Decimal::ZERO))
+            .collect(),
+        books: sale.books.clone().map(|books| Books {
+            to_invoice: books.to_invoice - never_invoiced,
+            ..books
+        }),
+        payments: facts
+            .payments
+            .iter()
+            .filter_map(payment)
+            .chain(possible_duplicates)
+            .collect(),
     }
 }
 
@@ -166,9 +230,15 @@ fn returns(sale: &ChangedSale, lines: &[Line<'_>], ledger: &Ledger) -> Option<Re
     let latest = sale.returns.last()?.clone();
     let item = |(line, sold): &Line<'_>| {
         let qty = ledger.goods_of(line).shipped - sold.filter(|sold| !sold.is_service)?.kept(line);
-        line.line_id.clone().filter(|_| qty > Decimal::ZERO).map(|line_id| ShippedLine { line_id, qty })
+        line.line_id
+            .clone()
+            .filter(|_| qty > Decimal::ZERO)
+            .map(|line_id| ShippedLine { line_id, qty })
     };
-    Some(Returns { latest, items: lines.iter().filter_map(item).collect() })
+    Some(Returns {
+        latest,
+        items: lines.iter().filter_map(item).collect(),
+    })
 }
 
 /// A product line of the order, and its line in the sale.
@@ -179,14 +249,19 @@ fn is_service((_, sold): &Line<'_>) -> bool {
 }
 
 /// Every parcel becomes a shipment, whether or not it contains anything that is still open.
-fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut Ledger) -> Vec<Action> {
+fn shipments(
+    sale: &ChangedSale,
+    lines: &[Line<'_>],
+    facts: &Facts,
+    ledger: &mut Ledger,
+) -> Vec<Action> {
     let mut parcels: Vec<&Parcel> = sale.parcels.iter().collect();
     parcels.sort_by_key(|parcel| (parcel.shipped_at, parcel.id));
     let mut actions = Vec::new();
     let mut left_out = Vec::new();
     // A sale that has yet to get more goods from us only looks finished.
-    let is_finished =
-        sale.is_finished && (facts.is_current || !is_short(&ledger.compare(&erp_sale(sale, lines, facts))));
+    let is_finished = sale.is_finished
+        && (facts.is_current || !is_short(&ledger.compare(&erp_sale(sale, lines, facts))));
     for (index, parcel) in parcels.iter().enumerate() {
         let (parts, later) = (parcel.shipments(), &parcels[index + 1..]);
         let count = parts.len();
@@ -195,7 +270,11 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut
             if facts.erased {
                 (tracking.tracking_number, tracking.tracking_url) = (None, None);
             }
-            if let Some(known) = ledger.shipments.iter().find(|known| known.external_shipment_id == name) {
+            if let Some(known) = ledger
+                .shipments
+                .iter()
+                .find(|known| known.external_shipment_id == name)
+            {
                 if known.clone().with_tracking(tracking.clone()) != *known {
                     actions.push(Action::Track(name, tracking));
                 }
@@ -203,7 +282,12 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut
                 left_out.push(name);
             } else {
                 let is_final = is_finished && later.is_empty();
-                let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;
+                let Tracking {
+                    carrier,
+                    tracking_number,
+                    tracking_url,
+                    shipped_at,
+                } = tracking;
                 let shipment = Shipment {
                     order_id: facts.order_id.to_string(),
                     external_shipment_id: name,
@@ -211,7 +295,11 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut
                     tracking_number,
                     tracking_url,
                     shipped_at,
-                    items: if part == 1 { items(parcel, later, is_final, lines, ledger) } else { Vec::new() },
+                    items: if part == 1 {
+                        items(parcel, later, is_final, lines, ledger)
+                    } else {
+                        Vec::new()
+                    },
                     last: Some(is_final && part == count),
                 };
                 ledger.shipments.push(shipment.clone());
@@ -221,26 +309,40 @@ fn shipments(sale: &ChangedSale, lines: &[Line<'_>], facts: &Facts, ledger: &mut
     }
     if !left_out.is_empty() {
         let issue = Issue::new(IssueCode::ParcelNotRecorded).value(&left_out.join(", "));
-        actions.push(Action::Raise(issue.detail("The order has too many shipments.")));
+        actions.push(Action::Raise(
+            issue.detail("The order has too many shipments."),
+        ));
     }
     actions
 }
 
 /// The ordered quantities in a parcel, up to what is unshipped. Complete kits count for the newest
 /// parcel with one of their components, and services for the parcel that finishes the order.
-fn items(parcel: &Parcel, later: &[&Parcel], is_final: bool, lines: &[Line<'_>], ledger: &Ledger) -> Vec<ShippedLine> {
+fn items(
+    parcel: &Parcel,
+    later: &[&Parcel],
+    is_final: bool,
+    lines: &[Line<'_>],
+    ledger: &Ledger,
+) -> Vec<ShippedLine> {
     let item = |(line, sold): &Line<'_>| {
         let (sold, recorded) = ((*sold)?, ledger.goods_of(line).shipped);
         let is_in = |parcel: &Parcel| sold.moves.iter().any(|(id, _)| *id == parcel.id);
         let qty = if sold.is_service && is_final {
             ledger.goods_of(line).open()
-        } else if sold.kits_delivered.is_some() && is_in(parcel) && !later.iter().any(|parcel| is_in(parcel)) {
+        } else if sold.kits_delivered.is_some()
+            && is_in(parcel)
+            && !later.iter().any(|parcel| is_in(parcel))
+        {
             sold.shipped(None, line) - recorded
         } else {
             sold.shipped(Some(parcel.id), line)
         };
         let qty = qty.min(line.qty - recorded);
-        line.line_id.clone().filter(|_| qty > Decimal::ZERO).map(|line_id| ShippedLine { line_id, qty })
+        line.line_id
+            .clone()
+            .filter(|_| qty > Decimal::ZERO)
+            .map(|line_id| ShippedLine { line_id, qty })
     };
     lines.iter().filter_map(item).collect()
 }

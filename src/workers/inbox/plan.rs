@@ -60,10 +60,19 @@ pub struct Facts {
 impl Facts {
     /// Whether the shop has deducted goods for an order that may yet become a purchase.
     pub(super) fn holds_stock(&self) -> bool {
-        let Facts { current, shop, ours, .. } = self;
+        let Facts {
+            current,
+            shop,
+            ours,
+            ..
+        } = self;
         let may_be_purchased =
-            matches!(current.stage, Stage::Open | Stage::Failed | Stage::Unknown) && !current.deleted;
-        let is_before_first_day = current.created_at.zip(shop.first_day).is_some_and(|(at, day)| at.date() < day);
+            matches!(current.stage, Stage::Open | Stage::Failed | Stage::Unknown)
+                && !current.deleted;
+        let is_before_first_day = current
+            .created_at
+            .zip(shop.first_day)
+            .is_some_and(|(at, day)| at.date() < day);
         current.stock_deducted && ours.is_none() && may_be_purchased && !is_before_first_day
     }
 }
@@ -245,7 +254,10 @@ pub enum Action {
 /// Returns what has to be done about an order, in order.
 #[must_use]
 pub fn plan(facts: &Facts) -> Vec<Action> {
-    let mut plan = Plan { facts, actions: Vec::new() };
+    let mut plan = Plan {
+        facts,
+        actions: Vec::new(),
+    };
     plan.check_event();
     let current = &facts.current;
     if current.status.is_empty() && !current.deleted {
@@ -269,17 +281,29 @@ struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Handles an event whose payload was not applied.
     fn check_event(&mut self) {
-        let Facts { event, previous, current, .. } = self.facts;
+        let Facts {
+            event,
+            previous,
+            current,
+            ..
+        } = self.facts;
         match &event.kind {
-            EventKind::Unreadable(detail) => self.raise(Issue::new(IssueCode::EventUnreadable).detail(detail)),
+            EventKind::Unreadable(detail) => {
+                self.raise(Issue::new(IssueCode::EventUnreadable).detail(detail))
+            }
             EventKind::Stale(stale) => self.check_stale(stale),
             EventKind::FetchRequested => self.refetch(),
             _ => {}
         }
-        if !matches!(event.kind, EventKind::Placed | EventKind::Updated | EventKind::Fetched) {
+        if !matches!(
+            event.kind,
+            EventKind::Placed | EventKind::Updated | EventKind::Fetched
+        ) {
             self.keep(&[IssueCode::EventUnreadable]);
         }
-        let is_newer = previous.as_ref().is_none_or(|previous| current.modified_at > previous.modified_at);
+        let is_newer = previous
+            .as_ref()
+            .is_none_or(|previous| current.modified_at > previous.modified_at);
         if !(is_newer && current.modified_at.is_some()
             || matches!(event.kind, EventKind::Fetched | EventKind::Confirmed))
         {
@@ -289,8 +313,15 @@ impl<'a> Plan<'a> {
 
     /// A stale snapshot was usually just overtaken, but the shop's clock may have been put back.
     fn check_stale(&mut self, stale: &Snapshot) {
-        let date = stale.modified_at.map(crate::db::rfc3339).unwrap_or_default();
-        let issue = |what: &str| Issue::new(IssueCode::StaleSnapshot).subject(&date).value(what);
+        let date = stale
+            .modified_at
+            .map(crate::db::rfc3339)
+            .unwrap_or_default();
+        let issue = |what: &str| {
+            Issue::new(IssueCode::StaleSnapshot)
+                .subject(&date)
+                .value(what)
+        };
         match (&self.facts.results.refetch, self.what_it_adds(stale)) {
             (None, _) if self.facts.shop.has_api => self.actions.push(Action::Refetch),
             (None, Some(what)) => self.raise(issue(what)),
@@ -303,11 +334,18 @@ impl<'a> Plan<'a> {
         let current = &self.facts.current;
         let ours = self.facts.ours.as_ref();
         let is_cancellation = stale.stage == Stage::Cancelled && current.stage != Stage::Cancelled;
-        if ours.is_none() && stale.stage == Stage::Purchased && matches!(current.stage, Stage::Open | Stage::Failed) {
+        if ours.is_none()
+            && stale.stage == Stage::Purchased
+            && matches!(current.stage, Stage::Open | Stage::Failed)
+        {
             Some("a purchase")
         } else if stale.payment.is_some() && current.payment.is_none() {
             Some("a payment")
-        } else if stale.refund_ids.iter().any(|id| !current.refund_ids.contains(id)) {
+        } else if stale
+            .refund_ids
+            .iter()
+            .any(|id| !current.refund_ids.contains(id))
+        {
             Some("a refund")
         } else if is_cancellation && ours.is_some_and(OurOrder::is_active) {
             Some("a cancellation")
@@ -317,18 +355,32 @@ impl<'a> Plan<'a> {
     }
 
     fn is_id_reused(&self, ours: &OurOrder) -> bool {
-        let identities = ours.identity.as_ref().zip(self.facts.current.identity.as_ref());
-        self.has(IssueCode::OrderIdReused) || identities.is_some_and(|(ours, theirs)| ours != theirs)
+        let identities = ours
+            .identity
+            .as_ref()
+            .zip(self.facts.current.identity.as_ref());
+        self.has(IssueCode::OrderIdReused)
+            || identities.is_some_and(|(ours, theirs)| ours != theirs)
     }
 
     /// A cancellation or refund of the new order would hit the old order's customer.
     fn block_reused_id(&mut self) {
         let current = &self.facts.current;
         // A purchase raises a new issue, even if an operator closed the one raised at checkout.
-        let subject = if current.stage == Stage::Purchased { "purchased" } else { "" };
-        let is_known = self.all(IssueCode::OrderIdReused).any(|(issue, _)| issue.subject == subject);
+        let subject = if current.stage == Stage::Purchased {
+            "purchased"
+        } else {
+            ""
+        };
+        let is_known = self
+            .all(IssueCode::OrderIdReused)
+            .any(|(issue, _)| issue.subject == subject);
         if !is_known && (current.stage == Stage::Purchased || !self.has(IssueCode::OrderIdReused)) {
-            self.raise(Issue::new(IssueCode::OrderIdReused).subject(subject).value(&current.status));
+            self.raise(
+                Issue::new(IssueCode::OrderIdReused)
+                    .subject(subject)
+                    .value(&current.status),
+            );
         }
         self.keep_order_issues();
     }
@@ -336,21 +388,37 @@ impl<'a> Plan<'a> {
     /// Submits a command, unless that was done for this event. In that case its effect is missing
     /// from the facts, and the reason is returned.
     fn submit(&mut self, step: Step, body: &impl ToString) -> Option<Rejection> {
-        let Some((_, rejection)) = self.facts.results.commands.iter().find(|(done, _)| *done == step) else {
+        let Some((_, rejection)) = self
+            .facts
+            .results
+            .commands
+            .iter()
+            .find(|(done, _)| *done == step)
+        else {
             let action = Action::Submit(step, body.to_string());
             if !self.actions.contains(&action) {
                 self.actions.push(action);
             }
             return None;
         };
-        let detail =
-            if matches!(step, Step::Cancel(_)) { "The ERP does not cancel it." } else { "The command had no effect." };
-        Some(rejection.clone().unwrap_or_else(|| Rejection { code: None, detail: detail.to_owned() }))
+        let detail = if matches!(step, Step::Cancel(_)) {
+            "The ERP does not cancel it."
+        } else {
+            "The command had no effect."
+        };
+        Some(rejection.clone().unwrap_or_else(|| Rejection {
+            code: None,
+            detail: detail.to_owned(),
+        }))
     }
 
     /// Whether a command of this kind was submitted for this event.
     fn has_submitted(&self, is_meant: impl Fn(&Step) -> bool) -> bool {
-        self.facts.results.commands.iter().any(|(step, _)| is_meant(step))
+        self.facts
+            .results
+            .commands
+            .iter()
+            .any(|(step, _)| is_meant(step))
     }
 
     /// Fetches the order once, if the shop has an API.
@@ -386,12 +454,19 @@ impl<'a> Plan<'a> {
     /// Keeps all issues except those about events.
     fn keep_order_issues(&mut self) {
         self.keep_where(|issue, _| {
-            !issue.code.is_failure() && !matches!(issue.code, IssueCode::EventUnreadable | IssueCode::StaleSnapshot)
+            !issue.code.is_failure()
+                && !matches!(
+                    issue.code,
+                    IssueCode::EventUnreadable | IssueCode::StaleSnapshot
+                )
         });
     }
 
     fn all(&self, code: IssueCode) -> impl Iterator<Item = &'a (Issue, State)> + use<'a> {
-        self.facts.issues.iter().filter(move |(issue, _)| issue.code == code)
+        self.facts
+            .issues
+            .iter()
+            .filter(move |(issue, _)| issue.code == code)
     }
 
     fn has(&self, code: IssueCode) -> bool {
@@ -399,12 +474,21 @@ impl<'a> Plan<'a> {
     }
 
     fn find(&self, code: IssueCode, state: State) -> Option<&'a Issue> {
-        self.all(code).find(|(_, found)| *found == state).map(|(issue, _)| issue)
+        self.all(code)
+            .find(|(_, found)| *found == state)
+            .map(|(issue, _)| issue)
     }
 
     /// When the shop made the change that led to `current`, at the latest.
     fn changed_at(&self) -> Timestamp {
-        let Facts { current, received_at, .. } = self.facts;
-        current.modified_at.filter(|_| !current.deleted).map_or(*received_at, |at| at.min(*received_at))
+        let Facts {
+            current,
+            received_at,
+            ..
+        } = self.facts;
+        current
+            .modified_at
+            .filter(|_| !current.deleted)
+            .map_or(*received_at, |at| at.min(*received_at))
     }
 }

@@ -62,30 +62,50 @@ fn retry_delay(kind: ShopErrorKind, failing_for: Duration) -> Option<Duration> {
         ShopErrorKind::Misconfigured => None,
         // Doubles with each failure, because frequent retries may get us locked out.
         ShopErrorKind::Denied | ShopErrorKind::RateLimited(None) => Some(failing_for),
-        ShopErrorKind::RateLimited(Some(wanted)) => Some((failing_for / 8).max(wanted.min(MAX_RETRY_AFTER))),
-        ShopErrorKind::Overloaded | ShopErrorKind::Unreachable | ShopErrorKind::BadResponse => Some(failing_for / 8),
+        ShopErrorKind::RateLimited(Some(wanted)) => {
+            Some((failing_for / 8).max(wanted.min(MAX_RETRY_AFTER)))
+        }
+        ShopErrorKind::Overloaded | ShopErrorKind::Unreachable | ShopErrorKind::BadResponse => {
+            Some(failing_for / 8)
+        }
     }
 }
 
 impl Inbox {
     /// Polls a shop if it is due, and records whether that worked.
     pub(super) async fn poll_shop(&self, shop: &Shop) -> Result<(), DbError> {
-        self.claim_and_poll(shop).await.inspect_err(|_| self.note_outage())
+        self.claim_and_poll(shop)
+            .await
+            .inspect_err(|_| self.note_outage())
     }
 
     async fn claim_and_poll(&self, shop: &Shop) -> Result<(), DbError> {
         let interval = self.poll_interval;
-        let claimed = self.write(shop, move |db, shop| Ok((shop::claim_poll(db, shop, interval)?, db.now()?)));
-        let (Some(mut shop), now) = claimed.await? else { return Ok(()) };
+        let claimed = self.write(shop, move |db, shop| {
+            Ok((shop::claim_poll(db, shop, interval)?, db.now()?))
+        });
+        let (Some(mut shop), now) = claimed.await? else {
+            return Ok(());
+        };
         if shop.seen_until > now + OVERLAP {
             // With a cursor in the future, nothing would ever be found.
             shop.seen_until = now - COMPARED_FOR;
         }
         let result = async {
             let api = self.apis.open(&shop)?;
-            Poll { inbox: self, shop: &shop, connector: connector_of(&shop)?, api: &*api }.run().await
+            Poll {
+                inbox: self,
+                shop: &shop,
+                connector: connector_of(&shop)?,
+                api: &*api,
+            }
+            .run()
+            .await
         };
-        let failing_for = shop.poll_error_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
+        let failing_for = shop
+            .poll_error_since
+            .and_then(|since| (now - since).to_std().ok())
+            .unwrap_or_default();
         let (poll_error, delay) = match Box::pin(result).await {
             Ok(has_more) => (None, has_more.then_some(Duration::ZERO)),
             Err(PollError::Db(error)) => return Err(error),
@@ -108,12 +128,26 @@ impl Inbox {
     /// Why some of those orders may not be stored yet, for the operator.
     pub async fn catch_up(&self, shop: &Shop, api: &dyn ShopApi) -> Result<(), String> {
         let connector = connector_of(shop).map_err(|error| error.message)?;
-        let now = self.pools.reads.run(Db::now).await.map_err(|error| error.to_string())?;
+        let now = self
+            .pools
+            .reads
+            .run(Db::now)
+            .await
+            .map_err(|error| error.to_string())?;
         if shop.seen_until > now + OVERLAP {
             return Err("the cursor of the shop's poll is in the future".to_owned());
         }
-        let poll = Poll { inbox: self, shop, connector, api };
-        if poll.read_changes().await.map_err(|error| error.to_string())? {
+        let poll = Poll {
+            inbox: self,
+            shop,
+            connector,
+            api,
+        };
+        if poll
+            .read_changes()
+            .await
+            .map_err(|error| error.to_string())?
+        {
             return Err("the shop has more changed orders than one poll reads".to_owned());
         }
         if let Err(problem) = self.process_shop(shop).await {
@@ -130,20 +164,28 @@ impl Inbox {
         order_id: &str,
     ) -> Result<Result<(), ShopError>, DbError> {
         let key = shop.order_key(order_id);
-        let latest = move |db: &mut Db, _: &Shop| Ok(events::latest(db, &key)?.map(|event| event.event_id));
+        let latest =
+            move |db: &mut Db, _: &Shop| Ok(events::latest(db, &key)?.map(|event| event.event_id));
         let before = self.read(shop, latest.clone()).await?;
         let payload = match api.order(order_id).await {
             Ok(Some(payload)) => payload,
             Ok(None) => {
                 let message = "the shop lists no orders at all".to_owned();
-                return Ok(Err(ShopError { kind: ShopErrorKind::BadResponse, message }));
+                return Ok(Err(ShopError {
+                    kind: ShopErrorKind::BadResponse,
+                    message,
+                }));
             }
             Err(error) => return Ok(Err(error)),
         };
         let key = shop.order_key(order_id);
         let queued = self.write(shop, move |db, shop| {
             // A fetched snapshot always applies, so it must not follow a webhook that overtook it.
-            if latest(db, shop)? == before { events::enqueue(db, &key, Source::Fetch, payload) } else { Ok(()) }
+            if latest(db, shop)? == before {
+                events::enqueue(db, &key, Source::Fetch, payload)
+            } else {
+                Ok(())
+            }
         });
         queued.await.map(Ok)
     }
@@ -168,15 +210,21 @@ impl Poll<'_> {
         };
         // An unreadable order may have lacked a part only for a moment, and keeps its date.
         let codes = [IssueCode::AWAITING_SHOP, &[IssueCode::OrderUnreadable]].concat();
-        let waiting =
-            self.inbox.read(self.shop, move |db, shop| issues::orders_with(db, shop, &codes, ORDERS_WITH_ISSUES));
+        let waiting = self.inbox.read(self.shop, move |db, shop| {
+            issues::orders_with(db, shop, &codes, ORDERS_WITH_ISSUES)
+        });
         order_ids.extend(waiting.await?);
         let fetched = self.fetch_all(order_ids).await;
-        compared.and(fetched).and(self.check_webhooks().await).and(Ok(has_more))
+        compared
+            .and(fetched)
+            .and(self.check_webhooks().await)
+            .and(Ok(has_more))
     }
 
     fn parse(&self, payload: &str) -> Option<Snapshot> {
-        self.connector.snapshot(payload, &self.shop.channel, &self.shop.settings).ok()
+        self.connector
+            .snapshot(payload, &self.shop.channel, &self.shop.settings)
+            .ok()
     }
 
     /// Queues the orders that changed since the last poll. Returns whether there are more.
@@ -205,18 +253,31 @@ impl Poll<'_> {
             if page > 1 && payloads == last_page {
                 return Ok(false);
             }
-            let newest = self.queue_page(&payloads).await?.map_or(since, |newest| newest.max(since));
+            let newest = self
+                .queue_page(&payloads)
+                .await?
+                .map_or(since, |newest| newest.max(since));
             self.inbox
-                .write(self.shop, move |db, shop| shop::save_cursor(db, shop, newest.max(shop.seen_until)))
+                .write(self.shop, move |db, shop| {
+                    shop::save_cursor(db, shop, newest.max(shop.seen_until))
+                })
                 .await?;
             if i32::try_from(payloads.len()).is_ok_and(|found| found < page_size) {
                 // An outage looks like a slow shop, and must not slow down all later polls.
-                self.inbox.write(self.shop, |db, shop| shop::set_page_size(db, shop, shop::MAX_PAGE)).await?;
+                self.inbox
+                    .write(self.shop, |db, shop| {
+                        shop::set_page_size(db, shop, shop::MAX_PAGE)
+                    })
+                    .await?;
                 return Ok(false);
             }
             // If a whole page has one date, the cursor cannot advance.
             let next = self.api.safe_cursor(newest - PAGE_OVERLAP).await?;
-            (since, page) = if next > since { (next, 1) } else { (since, page + 1) };
+            (since, page) = if next > since {
+                (next, 1)
+            } else {
+                (since, page + 1)
+            };
             advances += usize::from(page == 1);
             last_page = payloads;
         }
@@ -251,7 +312,14 @@ impl Poll<'_> {
             let body = payload.clone();
             let queued = self.inbox.write(self.shop, move |db, shop| {
                 let event = Event::new(&shop.tenant_id, &shop.channel, Source::Poll, db.now()?);
-                events::insert(db, &Event { external_order_id: order_id, body, ..event })
+                events::insert(
+                    db,
+                    &Event {
+                        external_order_id: order_id,
+                        body,
+                        ..event
+                    },
+                )
             });
             queued.await?;
         }
@@ -259,13 +327,21 @@ impl Poll<'_> {
     }
 
     /// Polls overlap each other and the webhooks, so most of what they find is known.
-    async fn has_changed(&self, order_id: &str, payload: &str, polled: Option<Snapshot>) -> Result<bool, DbError> {
+    async fn has_changed(
+        &self,
+        order_id: &str,
+        payload: &str,
+        polled: Option<Snapshot>,
+    ) -> Result<bool, DbError> {
         let key = self.shop.order_key(order_id);
-        let known =
-            self.inbox.read(self.shop, move |db, _| Ok((events::latest(db, &key)?, snapshots::find(db, &key)?)));
+        let known = self.inbox.read(self.shop, move |db, _| {
+            Ok((events::latest(db, &key)?, snapshots::find(db, &key)?))
+        });
         let (latest, row) = known.await?;
         let stored_date = row.as_ref().and_then(|row| row.modified_at);
-        let queued = latest.map(|event| event.body).filter(|body| !body.is_empty());
+        let queued = latest
+            .map(|event| event.body)
+            .filter(|body| !body.is_empty());
         let applied = row.and_then(|row| row.snapshot);
         let Some(known) = queued.or(applied) else {
             let polled_date = polled.and_then(|polled| polled.modified_at);
@@ -281,17 +357,33 @@ impl Poll<'_> {
     async fn find_differing_orders(&self) -> Result<BTreeSet<String>, PollError> {
         let candidates = self.inbox.write(self.shop, |db, shop| {
             let mut order_ids = shop::next_open_orders(db, shop, COMPARED_FOR, OPEN_ORDERS)?;
-            order_ids.extend(issues::orders_with(db, shop, IssueCode::ALL, ORDERS_WITH_ISSUES)?);
+            order_ids.extend(issues::orders_with(
+                db,
+                shop,
+                IssueCode::ALL,
+                ORDERS_WITH_ISSUES,
+            )?);
             Ok(order_ids)
         });
         let mut order_ids = candidates.await?;
-        let stages = if order_ids.is_empty() { Vec::new() } else { self.api.stages(&order_ids).await? };
+        let stages = if order_ids.is_empty() {
+            Vec::new()
+        } else {
+            self.api.stages(&order_ids).await?
+        };
         let stages: HashMap<String, Stage> = stages.into_iter().collect();
         // A busy shop has too many open orders to compare them all soon.
-        order_ids.extend(self.api.deleted_orders(self.shop.seen_until - DELETED_OVERLAP).await?);
+        order_ids.extend(
+            self.api
+                .deleted_orders(self.shop.seen_until - DELETED_OVERLAP)
+                .await?,
+        );
         let mut differing = BTreeSet::new();
         for order_id in order_ids {
-            if self.differs(&order_id, stages.get(&order_id).copied()).await? {
+            if self
+                .differs(&order_id, stages.get(&order_id).copied())
+                .await?
+            {
                 differing.insert(order_id);
             }
         }
@@ -301,8 +393,9 @@ impl Poll<'_> {
     /// `in_shop` is `None` for a deleted order.
     async fn differs(&self, order_id: &str, in_shop: Option<Stage>) -> Result<bool, DbError> {
         let key = self.shop.order_key(order_id);
-        let known =
-            self.inbox.read(self.shop, move |db, _| Ok((events::first_pending(db, &key)?, snapshots::find(db, &key)?)));
+        let known = self.inbox.read(self.shop, move |db, _| {
+            Ok((events::first_pending(db, &key)?, snapshots::find(db, &key)?))
+        });
         Ok(match known.await? {
             // Only a fetch proves that a deleted order is back.
             (_, Some(row)) if row.deleted_at.is_some() && in_shop.is_some() => true,
@@ -320,10 +413,16 @@ impl Poll<'_> {
     async fn fetch_all(&self, order_ids: BTreeSet<String>) -> Result<(), PollError> {
         let mut result = Ok(());
         for order_id in order_ids {
-            match self.inbox.fetch_order(self.shop, self.api, &order_id).await? {
+            match self
+                .inbox
+                .fetch_order(self.shop, self.api, &order_id)
+                .await?
+            {
                 Ok(()) => {}
                 // One order that the shop cannot return holds up no other.
-                Err(error) if error.kind == ShopErrorKind::BadResponse => result = Err(error.into()),
+                Err(error) if error.kind == ShopErrorKind::BadResponse => {
+                    result = Err(error.into())
+                }
                 Err(error) => return Err(error.into()),
             }
         }
@@ -337,8 +436,13 @@ impl Poll<'_> {
         let webhooks = match self.api.webhooks(&path).await {
             Ok(webhooks) => webhooks,
             Err(error) if self.shop.webhook_disabled || error.kind == ShopErrorKind::Overloaded => {
-                let delay = retry_delay(error.kind, Duration::ZERO).unwrap_or_default().max(WITHOUT_WEBHOOKS);
-                return Ok(self.inbox.write(self.shop, move |db, shop| shop::poll_after(db, shop, delay)).await?);
+                let delay = retry_delay(error.kind, Duration::ZERO)
+                    .unwrap_or_default()
+                    .max(WITHOUT_WEBHOOKS);
+                return Ok(self
+                    .inbox
+                    .write(self.shop, move |db, shop| shop::poll_after(db, shop, delay))
+                    .await?);
             }
             // A key that can read orders may not be allowed to list webhooks.
             Err(_) => return Ok(()),
@@ -349,12 +453,23 @@ impl Poll<'_> {
                 advice = "Enable it there, or run 'shop connect'.";
             }
         }
-        let disabled: Vec<String> = webhooks.into_iter().filter(|hook| !hook.active).map(|hook| hook.topic).collect();
+        let disabled: Vec<String> = webhooks
+            .into_iter()
+            .filter(|hook| !hook.active)
+            .map(|hook| hook.topic)
+            .collect();
         let recorded = self.inbox.write(self.shop, move |db, shop| {
             if disabled.is_empty() {
-                return if shop.webhook_disabled { shop::set_webhook_error(db, shop, None, false) } else { Ok(()) };
+                return if shop.webhook_disabled {
+                    shop::set_webhook_error(db, shop, None, false)
+                } else {
+                    Ok(())
+                };
             }
-            let message = format!("The shop has disabled the webhook for {}. {advice}", disabled.join(", "));
+            let message = format!(
+                "The shop has disabled the webhook for {}. {advice}",
+                disabled.join(", ")
+            );
             shop::set_webhook_error(db, shop, Some(&message), true)?;
             shop::poll_after(db, shop, WITHOUT_WEBHOOKS)
         });
@@ -367,18 +482,28 @@ impl Poll<'_> {
 fn adds_nothing(polled: Snapshot, known: Snapshot) -> bool {
     let parts = |snapshot: &Snapshot| {
         let order = snapshot.order.as_ref().ok();
-        let addresses = order.map(|order| [&order.billing_address, &order.shipping_address]).into_iter().flatten();
+        let addresses = order
+            .map(|order| [&order.billing_address, &order.shipping_address])
+            .into_iter()
+            .flatten();
         (
             order.map_or(0, |order| order.items.len()),
-            addresses.flatten().filter(|address| !address.lines.is_empty()).count(),
+            addresses
+                .flatten()
+                .filter(|address| !address.lines.is_empty())
+                .count(),
         )
     };
-    let is_same_version = (polled.modified_at, &polled.status) == (known.modified_at, &known.status);
+    let is_same_version =
+        (polled.modified_at, &polled.status) == (known.modified_at, &known.status);
     let (polled_lines, polled_addresses) = parts(&polled);
     let (known_lines, known_addresses) = parts(&known);
     let is_partial = polled_lines < known_lines || polled_addresses < known_addresses;
     // The links in a summary differ between webhooks and the API.
-    let comparable = |snapshot| Snapshot { summary: Summary::default(), ..snapshot };
+    let comparable = |snapshot| Snapshot {
+        summary: Summary::default(),
+        ..snapshot
+    };
     (is_same_version && is_partial) || comparable(polled) == comparable(known)
 }
 
@@ -392,11 +517,19 @@ mod tests {
             (ShopErrorKind::Overloaded, [Some(0), Some(10)]),
             (ShopErrorKind::Denied, [Some(0), Some(80)]),
             (ShopErrorKind::RateLimited(None), [Some(0), Some(80)]),
-            (ShopErrorKind::RateLimited(Some(Duration::from_secs(30))), [Some(30); 2]),
-            (ShopErrorKind::RateLimited(Some(Duration::MAX)), [Some(86_400); 2]),
+            (
+                ShopErrorKind::RateLimited(Some(Duration::from_secs(30))),
+                [Some(30); 2],
+            ),
+            (
+                ShopErrorKind::RateLimited(Some(Duration::MAX)),
+                [Some(86_400); 2],
+            ),
             (ShopErrorKind::Misconfigured, [None; 2]),
         ] {
-            let delay = |seconds| retry_delay(kind, Duration::from_secs(seconds)).map(|delay| delay.as_secs());
+            let delay = |seconds| {
+                retry_delay(kind, Duration::from_secs(seconds)).map(|delay| delay.as_secs())
+            };
             assert_eq!([delay(0), delay(80)], expected, "{kind:?}");
         }
     }

@@ -7,7 +7,9 @@ use connector::shop::{ShopConnector, ShopError, Snapshot, Topic};
 use futures_util::FutureExt;
 use model::order::id::ORDER_ID;
 
-use super::plan::{Action, EventFacts, EventKind, Facts, OurOrder, Rejection, ShopFacts, Step, plan};
+use super::plan::{
+    Action, EventFacts, EventKind, Facts, OurOrder, Rejection, ShopFacts, Step, plan,
+};
 use super::staleness::{self, Applied};
 use super::{Inbox, connector_of};
 use crate::commands::amend_order::AmendOrder;
@@ -64,21 +66,38 @@ impl Inbox {
         for _ in 0..BATCH {
             // The row is read again, because an operator may have paused the shop or changed it.
             let next = self.read(shop, |db, shop| {
-                let shop = shop::find(db, &shop.tenant_id, &shop.channel)?.filter(|shop| shop.paused_at.is_none());
+                let shop = shop::find(db, &shop.tenant_id, &shop.channel)?
+                    .filter(|shop| shop.paused_at.is_none());
                 let Some(shop) = shop else { return Ok(None) };
-                let Some(event) = events::next(db, &shop)? else { return Ok(None) };
+                let Some(event) = events::next(db, &shop)? else {
+                    return Ok(None);
+                };
                 Ok(Some((internal::owner(db, &shop.key_hash)?, shop, event)))
             });
-            let Some((principal, shop, event)) = next.await.map_err(|error| unavailable(&error))? else { break };
-            let connector = connector_of(&shop).map_err(|error| Problem::unavailable(error.message, 1))?;
-            let job = Job { inbox: self, shop: &shop, connector, principal: &principal, event: &event };
+            let Some((principal, shop, event)) = next.await.map_err(|error| unavailable(&error))?
+            else {
+                break;
+            };
+            let connector =
+                connector_of(&shop).map_err(|error| Problem::unavailable(error.message, 1))?;
+            let job = Job {
+                inbox: self,
+                shop: &shop,
+                connector,
+                principal: &principal,
+                event: &event,
+            };
             let failure = match AssertUnwindSafe(Box::pin(job.run())).catch_unwind().await {
                 Ok(Ok(())) => continue,
-                Ok(Err(problem)) if problem.code == Code::Unauthenticated => IssueCode::ShopKeyRevoked,
+                Ok(Err(problem)) if problem.code == Code::Unauthenticated => {
+                    IssueCode::ShopKeyRevoked
+                }
                 Ok(Err(problem)) if problem.code != Code::InternalError => return Err(problem),
                 Ok(Err(_)) | Err(_) => IssueCode::InternalError,
             };
-            job.defer(failure).await.map_err(|error| unavailable(&error))?;
+            job.defer(failure)
+                .await
+                .map_err(|error| unavailable(&error))?;
         }
         Ok(())
     }
@@ -95,12 +114,23 @@ struct Job<'a> {
 
 impl Job<'_> {
     async fn run(&self) -> Result<(), Problem> {
-        let Some(key) = self.event.order_key().filter(|_| self.topic_of(self.event) != Topic::Unrelated) else {
-            return self.complete_without_order().await.map_err(|error| unavailable(&error));
+        let Some(key) = self
+            .event
+            .order_key()
+            .filter(|_| self.topic_of(self.event) != Topic::Unrelated)
+        else {
+            return self
+                .complete_without_order()
+                .await
+                .map_err(|error| unavailable(&error));
         };
         let (mut facts, mut row, is_repeat) = self.load_snapshots(&key).await?;
         for _ in 0..MAX_ACTIONS {
-            if !self.refresh(&key, &row, &mut facts).await.map_err(|error| unavailable(&error))? {
+            if !self
+                .refresh(&key, &row, &mut facts)
+                .await
+                .map_err(|error| unavailable(&error))?
+            {
                 return Ok(());
             }
             let mut raised = Vec::new();
@@ -122,22 +152,32 @@ impl Job<'_> {
                 .await
                 .map_err(|error| unavailable(&error));
         }
-        Err(unavailable(&DbError::Bug(format!("the plan for event {} does not end", self.event.event_id))))
+        Err(unavailable(&DbError::Bug(format!(
+            "the plan for event {} does not end",
+            self.event.event_id
+        ))))
     }
 
     fn topic_of(&self, event: &Event) -> Topic {
-        if event.source == Source::Webhook { self.connector.classify(&event.topic) } else { Topic::Updated }
+        if event.source == Source::Webhook {
+            self.connector.classify(&event.topic)
+        } else {
+            Topic::Updated
+        }
     }
 
     fn parse(&self, payload: &str) -> Result<Snapshot, String> {
-        self.connector.snapshot(payload, &self.shop.channel, &self.shop.settings)
+        self.connector
+            .snapshot(payload, &self.shop.channel, &self.shop.settings)
     }
 
     /// Returns the facts that do not change while the event is processed, the row to store, and
     /// whether the event repeats the stored snapshot.
     async fn load_snapshots(&self, key: &OrderKey) -> Result<(Facts, ShopOrder, bool), Problem> {
-        let first_day =
-            self.connector.first_day(&self.shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
+        let first_day = self
+            .connector
+            .first_day(&self.shop.settings)
+            .map_err(|error| Problem::unavailable(error, 1))?;
         let key_copy = key.clone();
         let ttl = self.inbox.response_ttl;
         let loaded = self.inbox.read(self.shop, move |db, shop| {
@@ -148,15 +188,26 @@ impl Job<'_> {
             let latest = events::latest(db, &key_copy)?;
             Ok((stored, latest, restored_at, erp, is_notified))
         });
-        let (stored, latest, restored_at, erp, is_notified) = loaded.await.map_err(|error| unavailable(&error))?;
+        let (stored, latest, restored_at, erp, is_notified) =
+            loaded.await.map_err(|error| unavailable(&error))?;
         let event = self.event;
-        let is_repeat = stored.as_ref().is_some_and(|row| row.snapshot.as_ref() == Some(&event.body));
+        let is_repeat = stored
+            .as_ref()
+            .is_some_and(|row| row.snapshot.as_ref() == Some(&event.body));
         let stored = stored.map(|row| {
-            let snapshot = row.snapshot.as_ref().and_then(|payload| self.parse(payload).ok());
+            let snapshot = row
+                .snapshot
+                .as_ref()
+                .and_then(|payload| self.parse(payload).ok());
             (row, snapshot)
         });
         let incoming = (!event.body.is_empty()).then(|| self.parse(&event.body));
-        let Applied { row, previous, current, kind } = staleness::apply(stored, event, self.topic_of(event), incoming);
+        let Applied {
+            row,
+            previous,
+            current,
+            kind,
+        } = staleness::apply(stored, event, self.topic_of(event), incoming);
         let facts = Facts {
             shop: ShopFacts {
                 channel: self.shop.channel.clone(),
@@ -166,7 +217,11 @@ impl Job<'_> {
                 reading_changed_at: self.shop.reading_changed_at,
                 key_retention: self.inbox.key_retention,
             },
-            event: EventFacts { id: event.event_id.clone(), external_order_id: key.external_order_id.clone(), kind },
+            event: EventFacts {
+                id: event.event_id.clone(),
+                external_order_id: key.external_order_id.clone(),
+                kind,
+            },
             queued: latest.and_then(|latest| self.queued_snapshot(&latest, &current)),
             erp,
             previous,
@@ -194,21 +249,38 @@ impl Job<'_> {
 
     /// Reads our order and its issues. Returns `false` if the event is not its order's next one any
     /// more, because another process has completed it.
-    async fn refresh(&self, key: &OrderKey, row: &ShopOrder, facts: &mut Facts) -> Result<bool, DbError> {
+    async fn refresh(
+        &self,
+        key: &OrderKey,
+        row: &ShopOrder,
+        facts: &mut Facts,
+    ) -> Result<bool, DbError> {
         let key = key.clone();
         let identity = row.identity.clone();
         let loaded = self.inbox.read(self.shop, move |db, _| {
             let now = db.now()?;
-            let order = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
+            let order =
+                order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
             let updated_at = order.as_ref().map(|order| order.updated_at);
-            let ours = order.map(|order| load_our_order(db, &key, order, identity, now)).transpose()?;
+            let ours = order
+                .map(|order| load_our_order(db, &key, order, identity, now))
+                .transpose()?;
             let issues = issues::of_order(db, &key)?;
             // Checked last: if the event is still next, no later event has touched what was read.
-            Ok((now, ours, updated_at, issues, events::first_pending(db, &key)?))
+            Ok((
+                now,
+                ours,
+                updated_at,
+                issues,
+                events::first_pending(db, &key)?,
+            ))
         });
         let (now, ours, updated_at, issues, next) = loaded.await?;
         if facts.previous.is_none()
-            && row.modified_at.zip(updated_at).is_some_and(|(theirs, ours)| self.is_known_from_before(theirs, ours))
+            && row
+                .modified_at
+                .zip(updated_at)
+                .is_some_and(|(theirs, ours)| self.is_known_from_before(theirs, ours))
         {
             facts.previous = Some(facts.current.clone());
         }
@@ -226,7 +298,12 @@ impl Job<'_> {
             && modified_at < our_updated_at
     }
 
-    async fn perform(&self, action: Action, key: &OrderKey, facts: &mut Facts) -> Result<(), Problem> {
+    async fn perform(
+        &self,
+        action: Action,
+        key: &OrderKey,
+        facts: &mut Facts,
+    ) -> Result<(), Problem> {
         let order_id = key.external_order_id.as_str();
         let api = || self.inbox.apis.open(self.shop);
         match action {
@@ -236,18 +313,27 @@ impl Job<'_> {
             }
             Action::Refetch => {
                 let fetched = match api() {
-                    Ok(api) => {
-                        self.inbox.fetch_order(self.shop, &*api, order_id).await.map_err(|error| unavailable(&error))?
-                    }
+                    Ok(api) => self
+                        .inbox
+                        .fetch_order(self.shop, &*api, order_id)
+                        .await
+                        .map_err(|error| unavailable(&error))?,
                     Err(error) => Err(error),
                 };
                 facts.results.refetch = Some(fetched.map_err(|error| error.message));
             }
             Action::FetchRefunds => {
                 let fetch = async {
-                    let (_, currency) = facts.current.total.ok_or("the order's currency is unreadable")?;
+                    let (_, currency) = facts
+                        .current
+                        .total
+                        .ok_or("the order's currency is unreadable")?;
                     let message = |error: ShopError| error.message;
-                    api().map_err(message)?.refunds(order_id, currency).await.map_err(message)
+                    api()
+                        .map_err(message)?
+                        .refunds(order_id, currency)
+                        .await
+                        .map_err(message)
                 };
                 facts.results.refunds = Some(fetch.await);
             }
@@ -260,11 +346,23 @@ impl Job<'_> {
         Ok(())
     }
 
-    async fn submit(&self, step: &Step, body: String, ours: Option<&OurOrder>) -> Result<Option<Rejection>, Problem> {
+    async fn submit(
+        &self,
+        step: &Step,
+        body: String,
+        ours: Option<&OurOrder>,
+    ) -> Result<Option<Rejection>, Problem> {
         let trace_id = self.event.trace_id().to_owned();
-        let request = CommandRequest { body: body.into_bytes(), trace_id, ..CommandRequest::default() };
+        let request = CommandRequest {
+            body: body.into_bytes(),
+            trace_id,
+            ..CommandRequest::default()
+        };
         let of_order = |request, version: Option<&i64>| CommandRequest {
-            parameters: ours.iter().map(|ours| (ORDER_ID.to_owned(), ours.order_id.to_string())).collect(),
+            parameters: ours
+                .iter()
+                .map(|ours| (ORDER_ID.to_owned(), ours.order_id.to_string()))
+                .collect(),
             if_match: version.map(|version| format!("\"{version}\"")),
             ..request
         };
@@ -272,13 +370,34 @@ impl Job<'_> {
             Step::Create => self.submit_as::<CreateOrder>(step, request).await,
             Step::Pay => self.submit_as::<CreatePayment>(step, request).await,
             Step::Refund(_) => self.submit_as::<CreateRefund>(step, request).await,
-            Step::Replace(version) => self.submit_as::<PutOrder>(step, of_order(request, Some(version))).await,
-            Step::Amend(version) => self.submit_as::<AmendOrder>(step, of_order(request, Some(version))).await,
-            Step::Cancel(_) => self.submit_as::<CancelOrder>(step, of_order(request, None)).await,
-            Step::Reopen(_) => self.submit_as::<ReopenOrder>(step, of_order(request, None)).await,
-            Step::Fulfil(_) => self.submit_as::<FulfilOrder>(step, of_order(request, None)).await,
-            Step::Hold(_) | Step::Release(_) => self.submit_as::<HoldOrder>(step, of_order(request, None)).await,
-            Step::WithdrawRefund(_) => self.submit_as::<WithdrawRefund>(step, of_order(request, None)).await,
+            Step::Replace(version) => {
+                self.submit_as::<PutOrder>(step, of_order(request, Some(version)))
+                    .await
+            }
+            Step::Amend(version) => {
+                self.submit_as::<AmendOrder>(step, of_order(request, Some(version)))
+                    .await
+            }
+            Step::Cancel(_) => {
+                self.submit_as::<CancelOrder>(step, of_order(request, None))
+                    .await
+            }
+            Step::Reopen(_) => {
+                self.submit_as::<ReopenOrder>(step, of_order(request, None))
+                    .await
+            }
+            Step::Fulfil(_) => {
+                self.submit_as::<FulfilOrder>(step, of_order(request, None))
+                    .await
+            }
+            Step::Hold(_) | Step::Release(_) => {
+                self.submit_as::<HoldOrder>(step, of_order(request, None))
+                    .await
+            }
+            Step::WithdrawRefund(_) => {
+                self.submit_as::<WithdrawRefund>(step, of_order(request, None))
+                    .await
+            }
         }
     }
 
@@ -292,15 +411,25 @@ impl Job<'_> {
         step: &Step,
         request: CommandRequest,
     ) -> Result<Option<Rejection>, Problem> {
-        let rejected = |problem: Problem| Rejection { code: Some(problem.code), detail: problem.detail };
+        let rejected = |problem: Problem| Rejection {
+            code: Some(problem.code),
+            detail: problem.detail,
+        };
         let order_id = self.event.external_order_id.as_deref().unwrap_or_default();
         for attempt in 1..=MAX_ATTEMPTS {
             let key = format!("{}:{order_id}:{step}:{attempt}", self.shop.channel);
             let Ok(key) = IdempotencyKey::from_headers(&[key.as_bytes()]) else {
-                let detail = "Its id in the shop is too long, or has a blank or a non-ASCII character.".to_owned();
+                let detail =
+                    "Its id in the shop is too long, or has a blank or a non-ASCII character."
+                        .to_owned();
                 return Ok(Some(Rejection { code: None, detail }));
             };
-            match self.inbox.service.submit::<C>(self.principal, &key, request.clone()).await {
+            match self
+                .inbox
+                .service
+                .submit::<C>(self.principal, &key, request.clone())
+                .await
+            {
                 Ok(Outcome::Conflict(_) | Outcome::Expired(_)) => {}
                 Ok(Outcome::Replay { response, .. }) if response.rejection().is_some() => {}
                 Ok(Outcome::First { response, .. } | Outcome::Replay { response, .. }) => {
@@ -311,11 +440,16 @@ impl Job<'_> {
                     let detail = format!("the command with the key {key} is still in progress");
                     return Err(Problem::unavailable(detail, 1));
                 }
-                Err(problem) if is_about_the_command(&problem) => return Ok(Some(rejected(problem))),
+                Err(problem) if is_about_the_command(&problem) => {
+                    return Ok(Some(rejected(problem)));
+                }
                 Err(problem) => return Err(problem),
             }
         }
-        Ok(Some(Rejection { code: None, detail: format!("It was rejected {MAX_ATTEMPTS} times.") }))
+        Ok(Some(Rejection {
+            code: None,
+            detail: format!("It was rejected {MAX_ATTEMPTS} times."),
+        }))
     }
 
     /// Marks the event as processed, and stores the snapshot and the issues, in one transaction.
@@ -340,12 +474,22 @@ impl Job<'_> {
                 let stored = db.transaction(db::LOCK_WAIT, |db| {
                     let reviewed = lock_for_review(db, &key.tenant_id, &facts, &raised)?;
                     let now = db.now()?;
-                    let is_next = events::first_pending(db, &key)?.as_ref() == Some(&event.event_id);
+                    let is_next =
+                        events::first_pending(db, &key)?.as_ref() == Some(&event.event_id);
                     let keep_until = is_kept.then_some(now + ttl);
-                    if !is_next || !events::complete(db, &event.tenant_id, &event.event_id, keep_until)? {
+                    if !is_next
+                        || !events::complete(db, &event.tenant_id, &event.event_id, keep_until)?
+                    {
                         return Ok(None);
                     }
-                    issues::replace(db, &event, &raised, &facts.current.summary, facts.ours.is_some(), facts.now)?;
+                    issues::replace(
+                        db,
+                        &event,
+                        &raised,
+                        &facts.current.summary,
+                        facts.ours.is_some(),
+                        facts.now,
+                    )?;
                     if let Some(order) = &reviewed {
                         crate::order::review(db, &key.tenant_id, order)?;
                     }
@@ -353,18 +497,31 @@ impl Job<'_> {
                     let holds_stock = facts.holds_stock();
                     let forget_at = if stored.iter().any(|(_, state)| *state == State::Open) {
                         None
-                    } else if stored.iter().any(|(issue, _)| issue.code == IssueCode::PaymentAwaitingOrder) {
+                    } else if stored
+                        .iter()
+                        .any(|(issue, _)| issue.code == IssueCode::PaymentAwaitingOrder)
+                    {
                         Some(now + key_retention)
                     } else if holds_stock {
                         Some(now + ttl.max(snapshots::STOCK_HOLD))
                     } else {
                         Some(now + ttl)
                     };
-                    snapshots::save(db, &key, &ShopOrder { forget_at, holds_stock, ..row })?;
+                    snapshots::save(
+                        db,
+                        &key,
+                        &ShopOrder {
+                            forget_at,
+                            holds_stock,
+                            ..row
+                        },
+                    )?;
                     Ok(Some(stored))
                 })?;
                 match stored {
-                    Some(stored) if wants_poll(&facts, &stored) => shop::poll_after(db, shop, Duration::ZERO),
+                    Some(stored) if wants_poll(&facts, &stored) => {
+                        shop::poll_after(db, shop, Duration::ZERO)
+                    }
                     _ => Ok(()),
                 }
             })
@@ -375,16 +532,23 @@ impl Job<'_> {
     async fn complete_without_order(&self) -> Result<(), DbError> {
         let event = self.event.clone();
         let ttl = self.inbox.response_ttl;
-        let error = if self.topic_of(&event) == Topic::Unrelated { None } else { self.parse(&event.body).err() };
+        let error = if self.topic_of(&event) == Topic::Unrelated {
+            None
+        } else {
+            self.parse(&event.body).err()
+        };
         self.inbox
             .write(self.shop, move |db, shop| {
                 db.transaction(db::LOCK_WAIT, |db| {
                     let forget_at = db.now()? + ttl;
-                    let is_completed = events::complete(db, &event.tenant_id, &event.event_id, Some(forget_at))?;
+                    let is_completed =
+                        events::complete(db, &event.tenant_id, &event.event_id, Some(forget_at))?;
                     match (is_completed, &error) {
-                        (true, Some(error)) => {
-                            issues::raise(db, &event, &Issue::new(IssueCode::EventUnreadable).detail(error))
-                        }
+                        (true, Some(error)) => issues::raise(
+                            db,
+                            &event,
+                            &Issue::new(IssueCode::EventUnreadable).detail(error),
+                        ),
                         _ => Ok(()),
                     }
                 })?;
@@ -402,11 +566,17 @@ impl Job<'_> {
     async fn defer(&self, code: IssueCode) -> Result<(), DbError> {
         let event = self.event.clone();
         log::warn!(tenant = event.tenant_id.as_str(), trace_id = event.trace_id(), reason = code.as_str(); "inbox event deferred");
-        let issue = Issue::new(code).subject(&event.event_id).value(event.trace_id());
+        let issue = Issue::new(code)
+            .subject(&event.event_id)
+            .value(event.trace_id());
         self.inbox
             .write(self.shop, move |db, _| {
                 db.transaction(db::LOCK_WAIT, |db| {
-                    if events::defer(db, &event, RETRY_DELAY)? { issues::raise(db, &event, &issue) } else { Ok(()) }
+                    if events::defer(db, &event, RETRY_DELAY)? {
+                        issues::raise(db, &event, &issue)
+                    } else {
+                        Ok(())
+                    }
                 })
             })
             .await
@@ -424,16 +594,24 @@ fn is_about_the_command(problem: &Problem) -> bool {
 /// end.
 fn wants_poll(facts: &Facts, stored: &[(Issue, State)]) -> bool {
     let awaits_shop = |issues: &[(Issue, State)]| {
-        issues.iter().any(|(issue, state)| *state == State::Open && IssueCode::AWAITING_SHOP.contains(&issue.code))
+        issues.iter().any(|(issue, state)| {
+            *state == State::Open && IssueCode::AWAITING_SHOP.contains(&issue.code)
+        })
     };
     let (waited, waits) = (awaits_shop(&facts.issues), awaits_shop(stored));
     let was_fetched = facts.event.kind == EventKind::Fetched;
-    let is_useful = if was_fetched { waited && !waits } else { waits && !waited };
+    let is_useful = if was_fetched {
+        waited && !waits
+    } else {
+        waits && !waited
+    };
     facts.shop.has_api && is_useful
 }
 
 fn is_notified(db: &mut Db, shop: &Shop) -> Result<bool, DbError> {
-    let Some(destination) = Destination::shop(&shop.channel) else { return Ok(false) };
+    let Some(destination) = Destination::shop(&shop.channel) else {
+        return Ok(false);
+    };
     let connection = connection::find(db, &shop.tenant_id, destination)?;
     Ok(connection.is_some_and(|connection| connection.kind != NO_ERP))
 }
@@ -454,10 +632,14 @@ fn load_our_order(
         .into_iter()
         .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
     // The later of the ERP's time and ours, so that a doubtful case raises an issue.
-    let shipped_at = ledger.shipments.iter().zip(&shipment_rows).map(|(shipment, row)| {
-        let reported = shipment.shipped_at.filter(|at| *at <= now);
-        reported.map_or(row.created_at, |at| at.max(row.created_at))
-    });
+    let shipped_at = ledger
+        .shipments
+        .iter()
+        .zip(&shipment_rows)
+        .map(|(shipment, row)| {
+            let reported = shipment.shipped_at.filter(|at| *at <= now);
+            reported.map_or(row.created_at, |at| at.max(row.created_at))
+        });
     let correction = CorrectAddress::SPEC.name;
     let edits = [PutOrder::SPEC.name, AmendOrder::SPEC.name, correction];
     Ok(OurOrder {
@@ -486,7 +668,11 @@ fn lock_for_review(
     raised: &[Issue],
 ) -> Result<Option<OrderRow>, DbError> {
     let has_changed = |code: &IssueCode| {
-        let before = facts.issues.iter().filter(|(issue, _)| issue.code == *code).count();
+        let before = facts
+            .issues
+            .iter()
+            .filter(|(issue, _)| issue.code == *code)
+            .count();
         code.is_of_inbox() && before != raised.iter().filter(|issue| issue.code == *code).count()
     };
     match &facts.ours {

@@ -31,10 +31,18 @@ pub(super) fn apply(
 ) -> Applied {
     let (row, previous) = stored.unwrap_or_else(|| (empty_row(event), None));
     let is_deleted = row.deleted_at.is_some();
-    let previous = previous.map(|snapshot| Snapshot { deleted: is_deleted, ..snapshot });
-    let known = previous.clone().unwrap_or_else(|| Snapshot { deleted: is_deleted, ..Snapshot::default() });
+    let previous = previous.map(|snapshot| Snapshot {
+        deleted: is_deleted,
+        ..snapshot
+    });
+    let known = previous.clone().unwrap_or_else(|| Snapshot {
+        deleted: is_deleted,
+        ..Snapshot::default()
+    });
     let always_applies = matches!(event.source, Source::Fetch | Source::Import);
-    let is_stale = |snapshot: &Snapshot| snapshot.modified_at.is_some() && snapshot.modified_at < row.modified_at;
+    let is_stale = |snapshot: &Snapshot| {
+        snapshot.modified_at.is_some() && snapshot.modified_at < row.modified_at
+    };
     let incoming = match incoming {
         Some(Ok(snapshot)) if always_applies || !is_stale(&snapshot) => snapshot,
         other => {
@@ -45,7 +53,12 @@ pub(super) fn apply(
                 None if event.source == Source::Fetch => EventKind::FetchRequested,
                 None => EventKind::Recheck,
             };
-            return Applied { row, previous, current: known, kind };
+            return Applied {
+                row,
+                previous,
+                current: known,
+                kind,
+            };
         }
     };
 
@@ -56,19 +69,49 @@ pub(super) fn apply(
         _ => EventKind::Updated,
     };
     // Without proof that it is from after the deletion, a snapshot does not undo it.
-    let is_restored = always_applies || topic == Topic::Restored || incoming.modified_at > row.deleted_at;
-    let deleted_at = if incoming.deleted { Some(event.received_at) } else { row.deleted_at.filter(|_| !is_restored) };
+    let is_restored =
+        always_applies || topic == Topic::Restored || incoming.modified_at > row.deleted_at;
+    let deleted_at = if incoming.deleted {
+        Some(event.received_at)
+    } else {
+        row.deleted_at.filter(|_| !is_restored)
+    };
     let has_same_date = incoming.modified_at.is_some() && incoming.modified_at == row.modified_at;
     let modified_at = incoming.modified_at.or(row.modified_at);
-    let row = ShopOrder { modified_at, deleted_at, source: event.source, received_at: event.received_at, ..row };
+    let row = ShopOrder {
+        modified_at,
+        deleted_at,
+        source: event.source,
+        received_at: event.received_at,
+        ..row
+    };
     if incoming.status.is_empty() {
         // Only the id: the stored snapshot is still the best description of the order.
-        return Applied { row, previous, current: Snapshot { deleted: true, ..known }, kind };
+        return Applied {
+            row,
+            previous,
+            current: Snapshot {
+                deleted: true,
+                ..known
+            },
+            kind,
+        };
     }
-    let current = Snapshot { deleted: deleted_at.is_some(), ..incoming };
+    let current = Snapshot {
+        deleted: deleted_at.is_some(),
+        ..incoming
+    };
     // The stored snapshot has expired, but its date shows that this is the same one.
     let previous = previous.or_else(|| has_same_date.then(|| current.clone()));
-    Applied { row: ShopOrder { snapshot: Some(event.body.clone()), ..row }, previous, current, kind }
+    Applied {
+        row: ShopOrder {
+            snapshot: Some(event.body.clone()),
+            ..row
+        },
+        previous,
+        current,
+        kind,
+    }
 }
 
 fn empty_row(event: &Event) -> ShopOrder {
@@ -106,8 +149,12 @@ mod tests {
                 deleted: date.is_none(),
                 ..Snapshot::default()
             };
-            let applied =
-                apply(stored, &Event::new(&"acme".into(), "shop", source, at(second)), topic, Some(Ok(snapshot)));
+            let applied = apply(
+                stored,
+                &Event::new(&"acme".into(), "shop", source, at(second)),
+                topic,
+                Some(Ok(snapshot)),
+            );
             stored = Some((applied.row, Some(applied.current)));
         }
         let current = stored.unwrap().1.unwrap();
@@ -123,21 +170,85 @@ mod tests {
         let restored = (Source::Webhook, Topic::Restored, "b", Some(5));
         let cases: &[(&str, &[Arrival], &str, bool)] = &[
             ("a newer one applies", &[first, webhook("b", 6)], "b", false),
-            ("an older one does not", &[first, webhook("b", 4)], "a", false),
-            ("nor does an older poll result", &[first, (Source::Poll, Topic::Updated, "b", Some(4))], "a", false),
-            ("equal dates apply in order of arrival", &[first, webhook("b", 5)], "b", false),
-            ("a fetched one always applies", &[first, fetched("b", Some(1))], "b", false),
-            ("and its date counts from then on", &[first, fetched("b", Some(1)), webhook("c", 2)], "c", false),
-            ("a deletion keeps the snapshot", &[first, deletion], "a", true),
-            ("an order in the trash replaces it", &[first, fetched("trash", None)], "trash", true),
-            ("a deletion keeps the date", &[first, deletion, webhook("b", 4)], "a", true),
-            ("a late snapshot applies, but restores nothing", &[first, deletion, webhook("b", 6)], "b", true),
-            ("one from after the deletion restores", &[first, deletion, webhook("b", 200)], "b", false),
-            ("so does the webhook of a restore", &[first, deletion, restored], "b", false),
-            ("so does a fetch", &[first, deletion, fetched("b", Some(5))], "b", false),
+            (
+                "an older one does not",
+                &[first, webhook("b", 4)],
+                "a",
+                false,
+            ),
+            (
+                "nor does an older poll result",
+                &[first, (Source::Poll, Topic::Updated, "b", Some(4))],
+                "a",
+                false,
+            ),
+            (
+                "equal dates apply in order of arrival",
+                &[first, webhook("b", 5)],
+                "b",
+                false,
+            ),
+            (
+                "a fetched one always applies",
+                &[first, fetched("b", Some(1))],
+                "b",
+                false,
+            ),
+            (
+                "and its date counts from then on",
+                &[first, fetched("b", Some(1)), webhook("c", 2)],
+                "c",
+                false,
+            ),
+            (
+                "a deletion keeps the snapshot",
+                &[first, deletion],
+                "a",
+                true,
+            ),
+            (
+                "an order in the trash replaces it",
+                &[first, fetched("trash", None)],
+                "trash",
+                true,
+            ),
+            (
+                "a deletion keeps the date",
+                &[first, deletion, webhook("b", 4)],
+                "a",
+                true,
+            ),
+            (
+                "a late snapshot applies, but restores nothing",
+                &[first, deletion, webhook("b", 6)],
+                "b",
+                true,
+            ),
+            (
+                "one from after the deletion restores",
+                &[first, deletion, webhook("b", 200)],
+                "b",
+                false,
+            ),
+            (
+                "so does the webhook of a restore",
+                &[first, deletion, restored],
+                "b",
+                false,
+            ),
+            (
+                "so does a fetch",
+                &[first, deletion, fetched("b", Some(5))],
+                "b",
+                false,
+            ),
         ];
         for (case, arrivals, name, deleted) in cases {
-            assert_eq!(apply_all(arrivals), ((*name).to_owned(), *deleted), "{case}");
+            assert_eq!(
+                apply_all(arrivals),
+                ((*name).to_owned(), *deleted),
+                "{case}"
+            );
         }
     }
 }

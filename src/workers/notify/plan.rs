@@ -64,12 +64,20 @@ pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced
     let mut announced = known.clone();
     let mut news = Vec::new();
     // A removed connection gets no recovery notification.
-    announced.down.retain(|id| facts.connections.iter().any(|connection| connection.id.to_string() == *id));
+    announced.down.retain(|id| {
+        facts
+            .connections
+            .iter()
+            .any(|connection| connection.id.to_string() == *id)
+    });
     for connection in &facts.connections {
-        let has_lasted = connection.since.is_none_or(|since| since + facts.delay <= facts.now);
+        let has_lasted = connection
+            .since
+            .is_none_or(|since| since + facts.delay <= facts.now);
         let id = connection.id.to_string();
-        let needs_notification =
-            connection.state.is_down() && has_lasted && !is_consequence(&connection.id, known, facts);
+        let needs_notification = connection.state.is_down()
+            && has_lasted
+            && !is_consequence(&connection.id, known, facts);
         if needs_notification && announced.down.insert(id.clone()) {
             news.push(outage(connection));
         } else if connection.state == State::Healthy && announced.down.remove(&id) {
@@ -78,7 +86,8 @@ pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced
     }
     let is_news = |issue: &&OpenIssue| {
         let since = Some(issue.position().0);
-        let is_withheld = is_finding(issue) && (facts.is_in_first_pass || since <= known.findings_until);
+        let is_withheld =
+            is_finding(issue) && (facts.is_in_first_pass || since <= known.findings_until);
         since > known.issues_until && !is_withheld
     };
     let new: Vec<&OpenIssue> = facts.issues.iter().filter(is_news).collect();
@@ -89,24 +98,45 @@ pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced
         }
         news.push(attention(facts));
     } else if facts.issue_count == 0 && announced.issues_until.take().is_some() {
-        news.push(("All issues are resolved".to_owned(), "No order needs attention any more.".to_owned()));
+        news.push((
+            "All issues are resolved".to_owned(),
+            "No order needs attention any more.".to_owned(),
+        ));
     }
     let (subjects, paragraphs): (Vec<String>, Vec<String>) = news.into_iter().unzip();
-    (!subjects.is_empty()).then(|| (Notification { subject: subjects.join("; "), paragraphs }, announced))
+    (!subjects.is_empty()).then(|| {
+        (
+            Notification {
+                subject: subjects.join("; "),
+                paragraphs,
+            },
+            announced,
+        )
+    })
 }
 
 /// Whether a check against the ERP can have raised the entry's newest issue.
 fn is_finding(issue: &OpenIssue) -> bool {
-    let OpenIssue::Shop(entry) = issue else { return false };
+    let OpenIssue::Shop(entry) = issue else {
+        return false;
+    };
     entry.newest.follows_figures() || entry.newest == IssueCode::ParcelNotRecorded
 }
 
 /// Whether a stock sync fails because of an outage of its ERP or its shop. That includes an outage
 /// which has only just ended, because the sync recovers with its next round.
 fn is_consequence(id: &ConnectionId, known: &Announced, facts: &Facts) -> bool {
-    let ConnectionId::Stock(channel) = id else { return false };
-    let ends = [ConnectionId::Outgoing(Destination::Erp), ConnectionId::Import(channel.clone())];
-    let mut ends = facts.connections.iter().filter(|connection| ends.contains(&connection.id));
+    let ConnectionId::Stock(channel) = id else {
+        return false;
+    };
+    let ends = [
+        ConnectionId::Outgoing(Destination::Erp),
+        ConnectionId::Import(channel.clone()),
+    ];
+    let mut ends = facts
+        .connections
+        .iter()
+        .filter(|connection| ends.contains(&connection.id));
     ends.any(|end| end.state.is_down() || known.down.contains(&end.id.to_string()))
 }
 
@@ -120,12 +150,22 @@ fn outage(connection: &Health) -> News {
         _ => "failing",
     };
     let subject = format!("{}: {state}", connection.id.label());
-    let since = connection.since.map(|since| since.format(" since %-d %b %H:%M UTC").to_string()).unwrap_or_default();
+    let since = connection
+        .since
+        .map(|since| since.format(" since %-d %b %H:%M UTC").to_string())
+        .unwrap_or_default();
     let mut lines = vec![format!("{subject}{since}.")];
-    lines.extend(connection.error.as_ref().map(|(error, _)| format!("Last error: {error}")));
+    lines.extend(
+        connection
+            .error
+            .as_ref()
+            .map(|(error, _)| format!("Last error: {error}")),
+    );
     if matches!(connection.id, ConnectionId::Outgoing(_)) && connection.state != State::Failing {
         let backlog = connection.backlog.unwrap_or_default();
-        lines.push(format!("Nothing is lost: messages are stored and will be sent. Waiting now: {backlog}."));
+        lines.push(format!(
+            "Nothing is lost: messages are stored and will be sent. Waiting now: {backlog}."
+        ));
     }
     (subject, lines.join("\n"))
 }
@@ -133,7 +173,9 @@ fn outage(connection: &Health) -> News {
 fn recovery(connection: &Health) -> News {
     let subject = format!("{}: healthy again", connection.id.label());
     let waiting = connection.backlog.filter(|backlog| *backlog > 0);
-    let waiting = waiting.map(|backlog| format!(" Still being processed: {backlog}.")).unwrap_or_default();
+    let waiting = waiting
+        .map(|backlog| format!(" Still being processed: {backlog}."))
+        .unwrap_or_default();
     let text = format!("{subject}.{waiting}");
     (subject, text)
 }
@@ -162,8 +204,14 @@ fn attention(facts: &Facts) -> News {
     causes.truncate(MAX_CAUSES);
     let others = facts.issue_count - causes.iter().map(|(_, count)| count).sum::<i64>();
     causes.extend((others > 0).then(|| ("other or more recent".to_owned(), others)));
-    let mut lines: Vec<String> = causes.iter().map(|(cause, count)| format!("- {count} × {cause}")).collect();
-    lines.extend((facts.differing > 0).then(|| format!("Orders that differ from the ERP: {}.", facts.differing)));
+    let mut lines: Vec<String> = causes
+        .iter()
+        .map(|(cause, count)| format!("- {count} × {cause}"))
+        .collect();
+    lines.extend(
+        (facts.differing > 0)
+            .then(|| format!("Orders that differ from the ERP: {}.", facts.differing)),
+    );
     let text = format!("{subject}:\n{}", lines.join("\n"));
     (subject, text)
 }
@@ -206,7 +254,10 @@ mod tests {
             let facts = Facts {
                 now: at(minute),
                 delay: Duration::from_mins(5),
-                connections: vec![Health { since: Some(at(since)), ..erp }],
+                connections: vec![Health {
+                    since: Some(at(since)),
+                    ..erp
+                }],
                 issue_count: issues.len().try_into().unwrap(),
                 issues: issues
                     .iter()
@@ -217,7 +268,11 @@ mod tests {
                 ..Facts::default()
             };
             let planned = plan(&known, &facts);
-            assert_eq!(planned.as_ref().map(|(news, _)| news.subject.as_str()), subject, "minute {minute}");
+            assert_eq!(
+                planned.as_ref().map(|(news, _)| news.subject.as_str()),
+                subject,
+                "minute {minute}"
+            );
             assert!(!format!("{planned:?}").contains("Novak"));
             known = planned.map_or(known, |(_, announced)| announced);
         }
@@ -250,7 +305,10 @@ mod tests {
                 Health::new(ConnectionId::Outgoing(Destination::Erp), erp, Some(0)),
                 Health::new(ConnectionId::Stock("web".to_owned()), State::Failing, None),
             ];
-            let facts = Facts { connections, ..Facts::default() };
+            let facts = Facts {
+                connections,
+                ..Facts::default()
+            };
             let (notification, announced) = plan(&known, &facts).unwrap();
             assert_eq!(notification.subject, subject);
             known = announced;
@@ -275,7 +333,12 @@ mod tests {
         let mut known = Announced::default();
         let mut minutes = Vec::new();
         for minute in 5..300 {
-            let until = |minute| issues.iter().rev().filter(move |issue| issue.position().0 <= at(minute));
+            let until = |minute| {
+                issues
+                    .iter()
+                    .rev()
+                    .filter(move |issue| issue.position().0 <= at(minute))
+            };
             let facts = Facts {
                 now: at(minute),
                 issue_count: until(minute).count().try_into().unwrap(),
@@ -293,8 +356,14 @@ mod tests {
 
     #[test]
     fn the_first_pass_is_announced_once_and_delays_no_rejection() {
-        assert_eq!(notified(&(0..=180).map(difference).collect::<Vec<_>>()), [180]);
-        assert_eq!(notified(&[difference(1), rejected(60), difference(61), difference(200)]), [65, 180, 205]);
+        assert_eq!(
+            notified(&(0..=180).map(difference).collect::<Vec<_>>()),
+            [180]
+        );
+        assert_eq!(
+            notified(&[difference(1), rejected(60), difference(61), difference(200)]),
+            [65, 180, 205]
+        );
     }
 
     #[test]
@@ -304,7 +373,12 @@ mod tests {
             (4, healthy, &[1, 2], None),
             (7, healthy, &[1, 2], Some("2 issues need attention")),
             (30, healthy, &[2], None),
-            (40, (State::Unavailable, 31), &[2, 31], Some("ERP: unavailable; 2 issues need attention")),
+            (
+                40,
+                (State::Unavailable, 31),
+                &[2, 31],
+                Some("ERP: unavailable; 2 issues need attention"),
+            ),
             (50, healthy, &[49], Some("ERP: healthy again")),
             (51, healthy, &[], Some("All issues are resolved")),
             (52, healthy, &[], None),

@@ -55,7 +55,10 @@ pub fn add(
     address: &str,
     desk_url: Option<&str>,
 ) -> Result<(), DbError> {
-    let key = (recipients::tenant_id.eq(tenant_id), recipients::address.eq(address));
+    let key = (
+        recipients::tenant_id.eq(tenant_id),
+        recipients::address.eq(address),
+    );
     let settings = (
         recipients::desk_url.eq(desk_url),
         recipients::next_check_at.eq(db.now()?),
@@ -72,12 +75,17 @@ pub fn add(
 
 /// Removes a recipient. Returns `false` if there is none with this address.
 pub fn remove(db: &mut Db, tenant_id: &TenantId, address: &str) -> Result<bool, DbError> {
-    Ok(on_db!(db, conn => diesel::delete(recipients::table.find((tenant_id, address))).execute(conn))? == 1)
+    Ok(
+        on_db!(db, conn => diesel::delete(recipients::table.find((tenant_id, address))).execute(conn))?
+            == 1,
+    )
 }
 
 /// The recipients of a tenant, ordered by address.
 pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Recipient>, DbError> {
-    let rows = recipients::table.filter(recipients::tenant_id.eq(tenant_id)).order(recipients::address);
+    let rows = recipients::table
+        .filter(recipients::tenant_id.eq(tenant_id))
+        .order(recipients::address);
     Ok(on_db!(db, conn => rows.select(Recipient::as_select()).load(conn))?)
 }
 
@@ -89,14 +97,20 @@ pub(super) fn due(db: &mut Db) -> Result<Vec<Recipient>, DbError> {
 
 /// Claims a due check for the time `hold`. Returns the current row, or `None` if another process
 /// was first.
-pub(super) fn claim(db: &mut Db, recipient: &Recipient, hold: Duration) -> Result<Option<Recipient>, DbError> {
+pub(super) fn claim(
+    db: &mut Db,
+    recipient: &Recipient,
+    hold: Duration,
+) -> Result<Option<Recipient>, DbError> {
     let now = db.now()?;
     let row = recipients::table.find((&recipient.tenant_id, &recipient.address));
-    Ok(on_db!(db, conn => diesel::update(row.filter(recipients::next_check_at.le(now)))
+    Ok(
+        on_db!(db, conn => diesel::update(row.filter(recipients::next_check_at.le(now)))
         .set(recipients::next_check_at.eq(now + hold))
         .returning(Recipient::as_select())
         .get_result(conn)
-        .optional())?)
+        .optional())?,
+    )
 }
 
 /// Stores the result of a check, and schedules the next after `pause`.

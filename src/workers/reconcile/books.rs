@@ -23,19 +23,34 @@ pub(super) struct Sale {
 
 impl Reconciler {
     /// The sales of these orders, by reference. Empty if the ERP does not report its books.
-    pub(super) async fn compare_books(&self, orders: &[Order]) -> Result<HashMap<String, Sale>, ReconcileError> {
+    pub(super) async fn compare_books(
+        &self,
+        orders: &[Order],
+    ) -> Result<HashMap<String, Sale>, ReconcileError> {
         let mut found = HashMap::new();
-        let erp = self.with_db(|db, tenant, _| connection::find(db, tenant, Destination::Erp)).await?;
-        let Some(erp) = erp.filter(connectors::reports_books) else { return Ok(found) };
+        let erp = self
+            .with_db(|db, tenant, _| connection::find(db, tenant, Destination::Erp))
+            .await?;
+        let Some(erp) = erp.filter(connectors::reports_books) else {
+            return Ok(found);
+        };
         let references: Vec<String> = orders.iter().map(|order| order.reference.clone()).collect();
         for references in references.chunks(PAGE) {
             let read_at = self.with_db(|db, _, _| db.now()).await?;
             for sale in self.gateway.sales(references).await? {
                 let erp = erp.clone();
                 let reference = sale.reference.clone();
-                let ours = self.with_db(move |db, _, _| Ours::load(db, &erp, &reference, read_at)).await?;
+                let ours = self
+                    .with_db(move |db, _, _| Ours::load(db, &erp, &reference, read_at))
+                    .await?;
                 let difference = ours.and_then(|ours| describe(&sale, &ours));
-                found.insert(sale.reference, Sale { cancelled: sale.cancelled, difference });
+                found.insert(
+                    sale.reference,
+                    Sale {
+                        cancelled: sale.cancelled,
+                        difference,
+                    },
+                );
             }
         }
         Ok(found)
@@ -46,16 +61,25 @@ impl Reconciler {
 fn describe(sale: &ChangedSale, ours: &Ours) -> Option<String> {
     let actions = plan::plan(sale, &ours.facts);
     let comparison = plan::comparison(&actions)?;
-    let accepted = ours.check.as_ref().filter(|check| check.verdict == Verdict::Accepted);
+    let accepted = ours
+        .check
+        .as_ref()
+        .filter(|check| check.verdict == Verdict::Accepted);
     if accepted
         .and_then(|check| check.comparison.as_ref())
         .is_some_and(|last| last.differences == comparison.differences)
     {
         return None;
     }
-    let mut texts: Vec<String> =
-        differences::issues_of(comparison, &ours.facts.ledger).iter().map(Issue::text).collect();
-    if comparison.differences.iter().any(|difference| difference.kind == DifferenceKind::UnsettledReturn) {
+    let mut texts: Vec<String> = differences::issues_of(comparison, &ours.facts.ledger)
+        .iter()
+        .map(Issue::text)
+        .collect();
+    if comparison
+        .differences
+        .iter()
+        .any(|difference| difference.kind == DifferenceKind::UnsettledReturn)
+    {
         texts.push("Goods have come back, and are neither refunded nor sent again.".to_owned());
     }
     (!texts.is_empty()).then(|| texts.join(" "))

@@ -77,12 +77,19 @@ pub(super) fn listed(order: &Order, listed: &Listed) -> Comparison {
         differences.push("cancelled here, and not at the ERP".to_owned());
     }
     differences.extend(number_difference(order, listed.erp_reference.as_deref()));
-    if let Some(theirs) = listed.currency.as_ref().filter(|theirs| **theirs != order.currency) {
+    if let Some(theirs) = listed
+        .currency
+        .as_ref()
+        .filter(|theirs| **theirs != order.currency)
+    {
         differences.push(format!("currency {} here, {theirs} there", order.currency));
     }
     differences.extend(total_difference(order, listed));
     // The ERP may have one more line, for rounding.
-    if let Some(theirs) = listed.lines.filter(|theirs| ![order.lines, order.lines + 1].contains(theirs)) {
+    if let Some(theirs) = listed
+        .lines
+        .filter(|theirs| ![order.lines, order.lines + 1].contains(theirs))
+    {
         differences.push(format!("{} lines here, {theirs} there", order.lines));
     }
     from_differences(&differences)
@@ -92,8 +99,14 @@ pub(super) fn listed(order: &Order, listed: &Listed) -> Comparison {
 /// refunds and edits change.
 pub(super) fn with_books(order: &Order, sale: &Sale) -> Comparison {
     let reference = order.reference.clone();
-    let entry =
-        Listed { reference, erp_reference: None, currency: None, total: None, lines: None, cancelled: sale.cancelled };
+    let entry = Listed {
+        reference,
+        erp_reference: None,
+        currency: None,
+        total: None,
+        lines: None,
+        cancelled: sale.cancelled,
+    };
     match (listed(order, &entry), &sale.difference) {
         (Comparison::Equal, Some(difference)) => Comparison::Different(difference.clone()),
         (other, _) => other,
@@ -101,7 +114,11 @@ pub(super) fn with_books(order: &Order, sale: &Sale) -> Comparison {
 }
 
 fn from_differences(differences: &[String]) -> Comparison {
-    if differences.is_empty() { Comparison::Equal } else { Comparison::Different(differences.join("; ")) }
+    if differences.is_empty() {
+        Comparison::Equal
+    } else {
+        Comparison::Different(differences.join("; "))
+    }
 }
 
 /// Describes the conflict, if our state is inconsistent with the ERP having the order.
@@ -139,7 +156,10 @@ mod tests {
 
     fn local(status: Status) -> Order {
         Order {
-            position: Position { created_at: chrono::NaiveDateTime::default(), order_id: "ord_1".into() },
+            position: Position {
+                created_at: chrono::NaiveDateTime::default(),
+                order_id: "ord_1".into(),
+            },
             reference: "web/1".to_owned(),
             status,
             currency: "EUR".to_owned(),
@@ -171,10 +191,31 @@ mod tests {
 
     #[test]
     fn reports_each_differing_field_and_skips_absent_ones() {
-        assert_eq!(listed(&local(Status::Confirmed), &remote()), Comparison::Equal);
-        let without_details = Listed { erp_reference: None, currency: None, total: None, lines: None, ..remote() };
-        assert_eq!(listed(&local(Status::Confirmed), &without_details), Comparison::Equal);
-        assert_eq!(listed(&Order { total: None, ..local(Status::Confirmed) }, &remote()), Comparison::Equal);
+        assert_eq!(
+            listed(&local(Status::Confirmed), &remote()),
+            Comparison::Equal
+        );
+        let without_details = Listed {
+            erp_reference: None,
+            currency: None,
+            total: None,
+            lines: None,
+            ..remote()
+        };
+        assert_eq!(
+            listed(&local(Status::Confirmed), &without_details),
+            Comparison::Equal
+        );
+        assert_eq!(
+            listed(
+                &Order {
+                    total: None,
+                    ..local(Status::Confirmed)
+                },
+                &remote()
+            ),
+            Comparison::Equal
+        );
         let other = Listed {
             erp_reference: Some("SO-2".to_owned()),
             currency: Some("CZK".to_owned()),
@@ -188,17 +229,42 @@ mod tests {
              2 lines here, 1 there"
         );
         // An extra line for rounding is no difference.
-        assert_eq!(listed(&local(Status::Confirmed), &Listed { lines: Some(3), ..remote() }), Comparison::Equal);
+        assert_eq!(
+            listed(
+                &local(Status::Confirmed),
+                &Listed {
+                    lines: Some(3),
+                    ..remote()
+                }
+            ),
+            Comparison::Equal
+        );
     }
 
     #[test]
     fn cancellation_on_one_side_is_a_difference() {
-        let cancelled = Listed { cancelled: true, total: exact("0"), ..remote() };
+        let cancelled = Listed {
+            cancelled: true,
+            total: exact("0"),
+            ..remote()
+        };
         for (status, live, gone) in [
-            (Status::Confirmed, "equal", "confirmed here, cancelled at the ERP"),
-            (Status::Cancelled, "cancelled here, and not at the ERP", "equal"),
+            (
+                Status::Confirmed,
+                "equal",
+                "confirmed here, cancelled at the ERP",
+            ),
+            (
+                Status::Cancelled,
+                "cancelled here, and not at the ERP",
+                "equal",
+            ),
             (Status::Cancelling, "equal", "equal"),
-            (Status::Rejected, "rejected here, and the ERP has it", "equal"),
+            (
+                Status::Rejected,
+                "rejected here, and the ERP has it",
+                "equal",
+            ),
         ] {
             assert_eq!(describe(listed(&local(status), &remote())), live);
             assert_eq!(describe(listed(&local(status), &cancelled)), gone);
@@ -208,8 +274,16 @@ mod tests {
     #[test]
     fn absent_order_is_missing_only_if_expected_in_the_erp() {
         for (status, export, expected) in [
-            (Status::Confirmed, ExportState::Delivered(String::new()), "confirmed here, and the ERP has none"),
-            (Status::Confirmed, ExportState::Pending, "confirmed here, and the ERP has none; its export is pending"),
+            (
+                Status::Confirmed,
+                ExportState::Delivered(String::new()),
+                "confirmed here, and the ERP has none",
+            ),
+            (
+                Status::Confirmed,
+                ExportState::Pending,
+                "confirmed here, and the ERP has none; its export is pending",
+            ),
             (Status::Accepted, ExportState::Pending, "pending"),
             (
                 Status::Accepted,
@@ -229,7 +303,13 @@ mod tests {
             (Status::Cancelled, ExportState::NotRepeatable, "equal"),
             (Status::Rejected, ExportState::NotRepeatable, "equal"),
         ] {
-            assert_eq!(describe(absent(&Order { export, ..local(status) })), expected);
+            assert_eq!(
+                describe(absent(&Order {
+                    export,
+                    ..local(status)
+                })),
+                expected
+            );
         }
     }
 }

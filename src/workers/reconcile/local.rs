@@ -74,7 +74,9 @@ pub(super) fn page(
     limit: i64,
 ) -> Result<Vec<Order>, DbError> {
     // The empty string sorts before every id.
-    let (start, id) = after.map_or((since, ""), |position| (position.created_at, position.order_id.as_str()));
+    let (start, id) = after.map_or((since, ""), |position| {
+        (position.created_at, position.order_id.as_str())
+    });
     let rows = on_db!(&mut *db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         // Implied by the next condition, but lets the index scan start at the cursor.
@@ -88,7 +90,11 @@ pub(super) fn page(
 }
 
 /// Our orders with these references.
-pub(super) fn of_references(db: &mut Db, tenant_id: &TenantId, references: &[String]) -> Result<Vec<Order>, DbError> {
+pub(super) fn of_references(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    references: &[String],
+) -> Result<Vec<Order>, DbError> {
     let mut rows = Vec::new();
     for reference in references {
         let row: Option<Row> = match identity(reference) {
@@ -125,9 +131,18 @@ fn with_details(db: &mut Db, tenant_id: &TenantId, rows: Vec<Row>) -> Result<Vec
         .map(|row| {
             Ok(Order {
                 total: order::read::<model::order::Order>(&row.document)?.gross(),
-                lines: lines.get(&row.order_id).copied().and_then(|lines| usize::try_from(lines).ok()).unwrap_or(0),
-                export: exports.remove(&row.order_id).unwrap_or(ExportState::NotRepeatable),
-                position: Position { created_at: row.created_at, order_id: row.order_id },
+                lines: lines
+                    .get(&row.order_id)
+                    .copied()
+                    .and_then(|lines| usize::try_from(lines).ok())
+                    .unwrap_or(0),
+                export: exports
+                    .remove(&row.order_id)
+                    .unwrap_or(ExportState::NotRepeatable),
+                position: Position {
+                    created_at: row.created_at,
+                    order_id: row.order_id,
+                },
                 reference: row.reference,
                 status: row.status,
                 currency: row.currency,
@@ -152,11 +167,20 @@ pub(super) fn latest_export(
         .select((outbox::message_id, outbox::payload))
         .first(conn)
         .optional())?;
-    let Some((message_id, payload)) = found else { return Ok(None) };
-    let export = json::parse(payload.as_bytes()).ok().filter(|export| export.get("order").is_some());
+    let Some((message_id, payload)) = found else {
+        return Ok(None);
+    };
+    let export = json::parse(payload.as_bytes())
+        .ok()
+        .filter(|export| export.get("order").is_some());
     let row = export.as_ref().and_then(|export| export.text("reference"));
-    let row = row.map(|reference| order::by_reference(db, tenant_id, reference)).transpose()?.flatten();
-    let Some((export, row)) = export.zip(row) else { return Ok(Some((message_id, payload))) };
+    let row = row
+        .map(|reference| order::by_reference(db, tenant_id, reference))
+        .transpose()?
+        .flatten();
+    let Some((export, row)) = export.zip(row) else {
+        return Ok(Some((message_id, payload)));
+    };
     let order = order::whole(db, tenant_id, &row)?;
 
     let export = message::updated_export(export, &order);
@@ -166,7 +190,14 @@ pub(super) fn latest_export(
 /// A message id and payload for an order whose export has expired. They are enough for a lookup,
 /// and are never sent.
 pub(super) fn placeholder(order_id: &OrderId, reference: &str) -> (String, String) {
-    let fields = [("type", MessageType::OrderCreated.as_str()), ("reference", reference), ("orderId", order_id)];
+    let fields = [
+        ("type", MessageType::OrderCreated.as_str()),
+        ("reference", reference),
+        ("orderId", order_id),
+    ];
     let payload = Json::object(fields.map(|(name, value)| (name, value.into())));
-    (format!("msg_{}", uuid::Uuid::now_v7().simple()), payload.to_string())
+    (
+        format!("msg_{}", uuid::Uuid::now_v7().simple()),
+        payload.to_string(),
+    )
 }

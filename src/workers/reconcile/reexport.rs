@@ -44,7 +44,9 @@ pub fn export_states(
     tenant_id: &TenantId,
     order_ids: &[OrderId],
 ) -> Result<BTreeMap<OrderId, ExportState>, DbError> {
-    let its_order = orders::tenant_id.eq(outbox::tenant_id).and(orders::order_id.eq(outbox::order_id));
+    let its_order = orders::tenant_id
+        .eq(outbox::tenant_id)
+        .and(orders::order_id.eq(outbox::order_id));
     let exports: Vec<(OrderId, String, Kind, State)> = on_db!(db, conn => outbox::table
         .inner_join(orders::table.on(its_order))
         .filter(orders::erased_at.is_null())
@@ -55,16 +57,18 @@ pub fn export_states(
         .order(outbox::message_id)
         .select((outbox::order_id, outbox::message_id, outbox::kind, outbox::state))
         .load(conn))?;
-    let export_states = exports.into_iter().map(|(order_id, message_id, kind, state)| {
-        let export_state = match state {
-            _ if !kind.is_export() => ExportState::NotRepeatable,
-            State::Waiting | State::Leased => ExportState::Pending,
-            State::DeadLetter => ExportState::Unresolved,
-            State::Delivered => ExportState::Delivered(message_id),
-            State::Rejected | State::Abandoned | State::Withdrawn => ExportState::NotRepeatable,
-        };
-        (order_id, export_state)
-    });
+    let export_states = exports
+        .into_iter()
+        .map(|(order_id, message_id, kind, state)| {
+            let export_state = match state {
+                _ if !kind.is_export() => ExportState::NotRepeatable,
+                State::Waiting | State::Leased => ExportState::Pending,
+                State::DeadLetter => ExportState::Unresolved,
+                State::Delivered => ExportState::Delivered(message_id),
+                State::Rejected | State::Abandoned | State::Withdrawn => ExportState::NotRepeatable,
+            };
+            (order_id, export_state)
+        });
     // The last message of an order wins: earlier ones were withdrawn, rejected or repeated.
     Ok(export_states.collect())
 }
@@ -89,18 +93,32 @@ pub fn reexport(
     request: ReexportRequest<'_>,
 ) -> Result<bool, DbError> {
     db.transaction(LOCK_WAIT, |db| {
-        let Some(order) = order::lock(db, tenant_id, order_id)? else { return Ok(false) };
+        let Some(order) = order::lock(db, tenant_id, order_id)? else {
+            return Ok(false);
+        };
         // The messages of the order cannot change while its row is locked.
-        let export_state = export_states(db, tenant_id, std::slice::from_ref(order_id))?.remove(order_id);
-        let (Some(ExportState::Delivered(message_id)), Status::Confirmed) = (export_state, order.status) else {
+        let export_state =
+            export_states(db, tenant_id, std::slice::from_ref(order_id))?.remove(order_id);
+        let (Some(ExportState::Delivered(message_id)), Status::Confirmed) =
+            (export_state, order.status)
+        else {
             return Ok(false);
         };
         let operation_id = lifecycle::new_operation_id();
         let now = db.now()?;
-        let cause = Cause { tenant_id, operation_id: &operation_id, trace_id: request.trace_id, now, has_erp: true };
+        let cause = Cause {
+            tenant_id,
+            operation_id: &operation_id,
+            trace_id: request.trace_id,
+            now,
+            has_erp: true,
+        };
         lifecycle::begin_operation(db, cause, order_id, request.who)?;
         messages::repeat(db, cause, &message_id)?;
-        let change = Change { operation_id: Some(&operation_id), ..Change::default() };
+        let change = Change {
+            operation_id: Some(&operation_id),
+            ..Change::default()
+        };
         order::change(db, tenant_id, &order, &change, now)?;
         let entry = Entry {
             tenant_id,

@@ -14,7 +14,11 @@ use crate::store::connection::outcome::Outcome;
 /// relay then looks each one up before sending, or leaves it to an operator if there is no lookup.
 ///
 /// Also stores the time of the restore in the connections, because shops may resend lost orders.
-pub fn mark_outcomes_unknown(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Result<usize, DbError> {
+pub fn mark_outcomes_unknown(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    now: db::Timestamp,
+) -> Result<usize, DbError> {
     on_db!(&mut *db, conn => diesel::update(connections::table.filter(connections::tenant_id.eq(tenant_id)))
         .set(connections::restored_at.eq(now))
         .execute(conn))?;

@@ -69,14 +69,25 @@ impl CircuitBreaker {
         } else {
             BreakerState::Closed
         };
-        CircuitBreaker { state, failures, open_until }
+        CircuitBreaker {
+            state,
+            failures,
+            open_until,
+        }
     }
 
     pub(super) fn of(connection: &Connection, now: Timestamp) -> CircuitBreaker {
         CircuitBreaker::new(connection.failures, connection.paused_until, now)
     }
 
-    fn after(self, signal: Signal, is_probe: bool, policy: &DeliveryPolicy, jitter: Jitter, now: Timestamp) -> Self {
+    fn after(
+        self,
+        signal: Signal,
+        is_probe: bool,
+        policy: &DeliveryPolicy,
+        jitter: Jitter,
+        now: Timestamp,
+    ) -> Self {
         let has_tripped = self.failures >= THRESHOLD;
         let open_until = self.open_until.filter(|_| self.state == BreakerState::Open);
         let next = self.failures.saturating_add(1);
@@ -104,13 +115,19 @@ impl CircuitBreaker {
 
 impl Signal {
     /// `None` if the attempt says nothing about this connection.
-    fn of(attempt: &FinishedAttempt, connection: &Connection, policy: &DeliveryPolicy) -> Option<Signal> {
+    fn of(
+        attempt: &FinishedAttempt,
+        connection: &Connection,
+        policy: &DeliveryPolicy,
+    ) -> Option<Signal> {
         let FinishedAttempt { leased, report } = attempt;
         let used_old_settings = leased.connection_created_at != connection.created_at;
         if used_old_settings || connection.kind == NO_ERP || attempt.is_denied_refund() {
             return None;
         }
-        let Err(failure) = &report.result else { return Some(Signal::Responded) };
+        let Err(failure) = &report.result else {
+            return Some(Signal::Responded);
+        };
         Some(match (failure.kind(), report.next) {
             // A working lookup proves little: an ERP with a full disk can still read.
             (_, Next::LookupAgain | Next::ConfirmRejection) => return None,
@@ -118,11 +135,17 @@ impl Signal {
             (_, Next::Operator) if leased.unknown_since.is_some() => return None,
             (_, Next::Operator) => Signal::NeedsOperator,
             (FailureKind::Rejected | FailureKind::Conflict, _) => Signal::Responded,
-            (FailureKind::Misconfigured, _) if matches!(failure, Failure::Unauthorized(_)) => Signal::Unauthorized,
+            (FailureKind::Misconfigured, _) if matches!(failure, Failure::Unauthorized(_)) => {
+                Signal::Unauthorized
+            }
             (FailureKind::Misconfigured, _) => Signal::Misconfigured,
             // Some orders crash the ERP every time, and must not block the others.
-            (FailureKind::NotSent, _) if matches!(failure, Failure::Crashed(_)) => Signal::Responded,
-            (FailureKind::NotSent, _) => report.retry_after(&policy.retry).map_or(Signal::Failed, Signal::Throttled),
+            (FailureKind::NotSent, _) if matches!(failure, Failure::Crashed(_)) => {
+                Signal::Responded
+            }
+            (FailureKind::NotSent, _) => report
+                .retry_after(&policy.retry)
+                .map_or(Signal::Failed, Signal::Throttled),
             (FailureKind::Unknown, _) if leased.failing_since.is_some() => Signal::FailedAgain,
             (FailureKind::Unknown, _) => Signal::Failed,
         })
@@ -140,9 +163,17 @@ pub(super) fn update(
 ) -> Result<Connection, DbError> {
     let mut connection = stored.clone();
     for attempt in attempts {
-        let Some(signal) = Signal::of(attempt, &connection, policy) else { continue };
+        let Some(signal) = Signal::of(attempt, &connection, policy) else {
+            continue;
+        };
         let before = CircuitBreaker::of(&connection, now);
-        let after = before.after(signal, attempt.leased.is_probe, policy, Jitter::random()?, now);
+        let after = before.after(
+            signal,
+            attempt.leased.is_probe,
+            policy,
+            Jitter::random()?,
+            now,
+        );
         (connection.failures, connection.paused_until) = (after.failures, after.open_until);
         if after.open_until.is_none() || after.open_until != before.open_until {
             let cause = after.open_until.map(|_| &attempt.report.result);
@@ -173,13 +204,17 @@ pub(super) fn update(
 /// only probes are sent, so they stand in for the rest. A message that has timed out before does
 /// not, because it may be slow by itself.
 fn shows_frozen_destination(FinishedAttempt { leased, report }: &FinishedAttempt) -> bool {
-    report.has_stalled && leased.is_probe && (leased.number == 1 || leased.not_found_since.is_some())
+    report.has_stalled
+        && leased.is_probe
+        && (leased.number == 1 || leased.not_found_since.is_some())
 }
 
 #[cfg(test)]
 mod tests {
     use super::BreakerState::{Closed, HalfOpen, Open};
-    use super::Signal::{Failed, FailedAgain, Misconfigured, NeedsOperator, Responded, Throttled, Unauthorized};
+    use super::Signal::{
+        Failed, FailedAgain, Misconfigured, NeedsOperator, Responded, Throttled, Unauthorized,
+    };
     use super::*;
 
     fn now() -> Timestamp {
@@ -188,13 +223,23 @@ mod tests {
 
     /// A breaker with so many failures that stays open for so many seconds.
     fn breaker(failures: i32, seconds: u64) -> CircuitBreaker {
-        CircuitBreaker::new(failures, (seconds > 0).then(|| now() + Duration::from_secs(seconds)), now())
+        CircuitBreaker::new(
+            failures,
+            (seconds > 0).then(|| now() + Duration::from_secs(seconds)),
+            now(),
+        )
     }
 
     #[test]
     fn the_state_follows_from_failures_and_time() {
-        assert_eq!([breaker(4, 0), breaker(5, 0)].map(|breaker| breaker.state), [Closed, HalfOpen]);
-        assert_eq!([breaker(0, 1), breaker(5, 1)].map(|breaker| breaker.state), [Open, Open]);
+        assert_eq!(
+            [breaker(4, 0), breaker(5, 0)].map(|breaker| breaker.state),
+            [Closed, HalfOpen]
+        );
+        assert_eq!(
+            [breaker(0, 1), breaker(5, 1)].map(|breaker| breaker.state),
+            [Open, Open]
+        );
         assert_eq!(CircuitBreaker::new(5, Some(now()), now()).state, HalfOpen);
     }
 
@@ -208,25 +253,89 @@ mod tests {
             ("long outage", breaker(8, 0), Failed, breaker(8, 8)),
             ("successful probe", breaker(8, 0), Responded, breaker(0, 0)),
             ("in-flight success", breaker(5, 1), Responded, breaker(0, 0)),
-            ("in-flight failure", breaker(5, 1), Unauthorized, breaker(5, 1)),
-            ("one poisoned message", breaker(1, 0), FailedAgain, breaker(1, 0)),
-            ("several messages fail again", breaker(2, 0), FailedAgain, breaker(3, 0)),
-            ("wrong hostname", breaker(0, 0), Misconfigured, breaker(5, 1)),
-            ("wrong hostname for long", breaker(8, 0), Misconfigured, breaker(8, 8)),
+            (
+                "in-flight failure",
+                breaker(5, 1),
+                Unauthorized,
+                breaker(5, 1),
+            ),
+            (
+                "one poisoned message",
+                breaker(1, 0),
+                FailedAgain,
+                breaker(1, 0),
+            ),
+            (
+                "several messages fail again",
+                breaker(2, 0),
+                FailedAgain,
+                breaker(3, 0),
+            ),
+            (
+                "wrong hostname",
+                breaker(0, 0),
+                Misconfigured,
+                breaker(5, 1),
+            ),
+            (
+                "wrong hostname for long",
+                breaker(8, 0),
+                Misconfigured,
+                breaker(8, 8),
+            ),
             ("wrong key", breaker(0, 0), Unauthorized, breaker(5, 1)),
-            ("wrong key after an outage", breaker(8, 0), Unauthorized, breaker(9, 16)),
-            ("wrong key for long", breaker(20, 0), Unauthorized, breaker(21, 900)),
-            ("outage after a wrong key", breaker(20, 0), Failed, breaker(8, 8)),
+            (
+                "wrong key after an outage",
+                breaker(8, 0),
+                Unauthorized,
+                breaker(9, 16),
+            ),
+            (
+                "wrong key for long",
+                breaker(20, 0),
+                Unauthorized,
+                breaker(21, 900),
+            ),
+            (
+                "outage after a wrong key",
+                breaker(20, 0),
+                Failed,
+                breaker(8, 8),
+            ),
             ("one lost mail", breaker(0, 0), NeedsOperator, breaker(1, 0)),
-            ("many lost mails", breaker(20, 0), NeedsOperator, breaker(21, 900)),
+            (
+                "many lost mails",
+                breaker(20, 0),
+                NeedsOperator,
+                breaker(21, 900),
+            ),
             ("Retry-After", breaker(4, 0), throttled(30), breaker(4, 30)),
-            ("a shorter Retry-After", breaker(0, 30), throttled(10), breaker(0, 30)),
-            ("success during Retry-After", breaker(0, 30), Responded, breaker(0, 30)),
-            ("failure during Retry-After", breaker(4, 30), Failed, breaker(5, 30)),
+            (
+                "a shorter Retry-After",
+                breaker(0, 30),
+                throttled(10),
+                breaker(0, 30),
+            ),
+            (
+                "success during Retry-After",
+                breaker(0, 30),
+                Responded,
+                breaker(0, 30),
+            ),
+            (
+                "failure during Retry-After",
+                breaker(4, 30),
+                Failed,
+                breaker(5, 30),
+            ),
         ] {
             let is_probe = before.state == HalfOpen;
             let policy = DeliveryPolicy::example();
-            assert_eq!(before.after(signal, is_probe, &policy, Jitter(u16::MAX), now()), after, "{name}");
+            assert_eq!(
+                before.after(signal, is_probe, &policy, Jitter(u16::MAX), now()),
+                after,
+                "{name}"
+            );
         }
     }
 }

@@ -53,8 +53,11 @@ pub(super) trait Transport: Sync {
     }
 
     /// Sends the message once.
-    fn send(&self, message: &Self::Message, deadline: Instant)
-    -> impl Future<Output = Result<Receipt, Failure>> + Send;
+    fn send(
+        &self,
+        message: &Self::Message,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Receipt, Failure>> + Send;
 
     /// Whether an attempt that is aborted now may have had an effect.
     fn may_have_sent(&self, _message: &Self::Message) -> bool {
@@ -86,8 +89,18 @@ pub(super) async fn deliver<T: Transport>(
         Err(failure) => return Report::failed(failure),
     };
     let verification = transport.verification(&message);
-    let attempt = Attempt { transport, message, verification, leased, policy, lease_start };
-    Report { is_only_evidence: verification == Verification::Manual, ..attempt.run(abort).await }
+    let attempt = Attempt {
+        transport,
+        message,
+        verification,
+        leased,
+        policy,
+        lease_start,
+    };
+    Report {
+        is_only_evidence: verification == Verification::Manual,
+        ..attempt.run(abort).await
+    }
 }
 
 struct Attempt<'a, T: Transport> {
@@ -101,7 +114,8 @@ struct Attempt<'a, T: Transport> {
 
 impl<T: Transport> Attempt<'_, T> {
     async fn run(&self, abort: impl Future<Output = ()>) -> Report {
-        let not_sent = || Failure::NotDelivered("the service stopped before it was sent".to_owned());
+        let not_sent =
+            || Failure::NotDelivered("the service stopped before it was sent".to_owned());
         let mut abort = pin!(abort);
         tokio::select! {
             biased;
@@ -124,7 +138,12 @@ impl<T: Transport> Attempt<'_, T> {
     /// Checks that the destination is up, in the cases where losing the response to the message
     /// itself would be expensive.
     async fn check_health(&self) -> Result<(), Failure> {
-        let Leased { is_probe, unknown_since, resend_requested, .. } = *self.leased;
+        let Leased {
+            is_probe,
+            unknown_since,
+            resend_requested,
+            ..
+        } = *self.leased;
         let is_needed = match self.verification {
             // The destination is probably still down, and a lost response would need an operator.
             Verification::Manual => is_probe && (unknown_since.is_none() || resend_requested),
@@ -136,7 +155,12 @@ impl<T: Transport> Attempt<'_, T> {
         if !is_needed || !self.transport.can_check_health() {
             return Ok(());
         }
-        match self.transport.lookup(&self.message, self.deadline()).await.map_err(nothing_changed) {
+        match self
+            .transport
+            .lookup(&self.message, self.deadline())
+            .await
+            .map_err(nothing_changed)
+        {
             Err(failure) if failure.kind() == FailureKind::NotSent => Err(failure),
             _ => Ok(()),
         }
@@ -162,16 +186,26 @@ impl<T: Transport> Attempt<'_, T> {
             Err(failure) => {
                 // A destination that has just responded to a lookup is not frozen.
                 let has_stalled = window_end.is_none() && self.has_stalled(&failure);
-                Report { has_stalled, ..Report::failed(failure) }
+                Report {
+                    has_stalled,
+                    ..Report::failed(failure)
+                }
             }
         };
         if let (Err(failure), Some(window_end)) = (&report.result, window_end)
             && failure.kind() == FailureKind::Rejected
         {
-            return self.distrust_rejection(&failure.to_string(), window_end).unwrap_or(report);
+            return self
+                .distrust_rejection(&failure.to_string(), window_end)
+                .unwrap_or(report);
         }
-        if self.verification == Verification::Manual && matches!(report.result, Err(Failure::Unknown(_))) {
-            return Report { next: Next::Operator, ..report };
+        if self.verification == Verification::Manual
+            && matches!(report.result, Err(Failure::Unknown(_)))
+        {
+            return Report {
+                next: Next::Operator,
+                ..report
+            };
         }
         report
     }
@@ -193,44 +227,79 @@ impl<T: Transport> Attempt<'_, T> {
     /// Whether even a new message needs a lookup. For one response TTL after a restore, shops may
     /// resend lost orders that the ERP already has.
     fn is_after_restore(&self) -> bool {
-        let Leased { restored_at, leased_at, .. } = *self.leased;
-        matches!(self.verification, Verification::LookupThenSend | Verification::LookupAndWait)
-            && restored_at.is_some_and(|at| leased_at < at + self.policy.retention.response_ttl)
+        let Leased {
+            restored_at,
+            leased_at,
+            ..
+        } = *self.leased;
+        matches!(
+            self.verification,
+            Verification::LookupThenSend | Verification::LookupAndWait
+        ) && restored_at.is_some_and(|at| leased_at < at + self.policy.retention.response_ttl)
     }
 
     /// Checks whether an earlier attempt arrived. Continues if it is safe to send.
     async fn verify(&self, window_end: Timestamp) -> ControlFlow<Report> {
         match self.verification {
             Verification::Resend => return ControlFlow::Continue(()),
-            Verification::Manual if self.leased.resend_requested => return ControlFlow::Continue(()),
+            Verification::Manual if self.leased.resend_requested => {
+                return ControlFlow::Continue(());
+            }
             Verification::Manual => {
                 let detail = "only an operator can find out whether it arrived";
                 return ControlFlow::Break(Report::still_unknown(detail, Next::Operator));
             }
             Verification::LookupThenSend | Verification::LookupAndWait => {}
         }
-        ControlFlow::Break(match self.transport.lookup(&self.message, self.deadline()).await {
-            Ok(Some(found)) => self.advance(Receipt { before: true, ..found }, self.deadline()).await,
-            Ok(None) if self.verification == Verification::LookupThenSend || window_end <= self.leased.leased_at => {
-                return ControlFlow::Continue(());
-            }
-            Ok(None) => {
-                Report::still_unknown("not found yet, but the request may still be in progress", Next::LookupAgain)
-            }
-            // Restarting the window would meet another stale response at its end, forever.
-            Err(stale @ Failure::StaleLookup) => Report::still_unknown(stale.to_string(), Next::Backoff),
-            Err(failure) => self.lookup_failed(failure),
-        })
+        ControlFlow::Break(
+            match self.transport.lookup(&self.message, self.deadline()).await {
+                Ok(Some(found)) => {
+                    self.advance(
+                        Receipt {
+                            before: true,
+                            ..found
+                        },
+                        self.deadline(),
+                    )
+                    .await
+                }
+                Ok(None)
+                    if self.verification == Verification::LookupThenSend
+                        || window_end <= self.leased.leased_at =>
+                {
+                    return ControlFlow::Continue(());
+                }
+                Ok(None) => Report::still_unknown(
+                    "not found yet, but the request may still be in progress",
+                    Next::LookupAgain,
+                ),
+                // Restarting the window would meet another stale response at its end, forever.
+                Err(stale @ Failure::StaleLookup) => {
+                    Report::still_unknown(stale.to_string(), Next::Backoff)
+                }
+                Err(failure) => self.lookup_failed(failure),
+            },
+        )
     }
 
     /// A failed lookup restarts the settle window, because a load balancer may send any response on
     /// behalf of a frozen ERP.
     fn lookup_failed(&self, failure: Failure) -> Report {
         let has_stalled = self.has_stalled(&failure);
-        let uncertainty = self.leased.unknown_since.map_or(Uncertainty::Unchanged, |_| Uncertainty::Raised);
+        let uncertainty = self
+            .leased
+            .unknown_since
+            .map_or(Uncertainty::Unchanged, |_| Uncertainty::Raised);
         // The lookup was rejected, not the message.
-        let failure = if let Failure::Rejected(detail) = failure { Failure::Unknown(detail) } else { failure };
-        Report { has_stalled, ..Report::new(Err(failure), uncertainty) }
+        let failure = if let Failure::Rejected(detail) = failure {
+            Failure::Unknown(detail)
+        } else {
+            failure
+        };
+        Report {
+            has_stalled,
+            ..Report::new(Err(failure), uncertainty)
+        }
     }
 
     /// Moves the document to its target state, such as confirmed. If that fails, the next attempt
@@ -239,14 +308,28 @@ impl<T: Transport> Attempt<'_, T> {
         match self.transport.advance(&self.message, deadline).await {
             Ok(number) => {
                 let reference = number.or(receipt.erp_reference);
-                let erp_reference = reference.map(|reference| reference.chars().take(MAX_REFERENCE).collect());
-                Report::new(Ok(Receipt { erp_reference, ..receipt }), Uncertainty::Resolved)
+                let erp_reference =
+                    reference.map(|reference| reference.chars().take(MAX_REFERENCE).collect());
+                Report::new(
+                    Ok(Receipt {
+                        erp_reference,
+                        ..receipt
+                    }),
+                    Uncertainty::Resolved,
+                )
             }
             Err(failure) => {
-                let may_repeat_effect =
-                    failure.kind() == FailureKind::Unknown && self.verification == Verification::LookupAndWait;
-                let next = if may_repeat_effect { Next::SlowBackoff } else { Next::Backoff };
-                Report { next, ..Report::new(Err(failure), Uncertainty::Raised) }
+                let may_repeat_effect = failure.kind() == FailureKind::Unknown
+                    && self.verification == Verification::LookupAndWait;
+                let next = if may_repeat_effect {
+                    Next::SlowBackoff
+                } else {
+                    Next::Backoff
+                };
+                Report {
+                    next,
+                    ..Report::new(Err(failure), Uncertainty::Raised)
+                }
             }
         }
     }
@@ -255,11 +338,16 @@ impl<T: Transport> Attempt<'_, T> {
     /// succeeded, or still be running. Returns `None` if a lookup has ruled that out.
     fn distrust_rejection(&self, detail: &str, window_end: Timestamp) -> Option<Report> {
         let next = match self.verification {
-            Verification::LookupThenSend if window_end > self.leased.leased_at => Next::ConfirmRejection,
+            Verification::LookupThenSend if window_end > self.leased.leased_at => {
+                Next::ConfirmRejection
+            }
             Verification::LookupThenSend | Verification::LookupAndWait => return None,
             Verification::Resend | Verification::Manual => Next::Operator,
         };
-        Some(Report::still_unknown(format!("rejected, but an earlier request may have been accepted: {detail}"), next))
+        Some(Report::still_unknown(
+            format!("rejected, but an earlier request may have been accepted: {detail}"),
+            next,
+        ))
     }
 
     fn lease_end(&self) -> Instant {

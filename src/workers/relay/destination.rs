@@ -34,7 +34,11 @@ pub(super) enum AnyTransport {
 impl Destinations {
     pub(super) fn new(config: &Config) -> Destinations {
         Destinations {
-            gateways: Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private),
+            gateways: Gateways::new(
+                config.secrets.clone(),
+                config.erp_timeout,
+                config.erp_allow_private,
+            ),
             mailers: Mailers::new(config.secrets.clone(), config.erp_allow_private),
         }
     }
@@ -45,20 +49,26 @@ impl Destinations {
     /// [`Failure::Misconfigured`], with a text that says what to change.
     pub(super) fn open(&self, connection: &Connection) -> Result<AnyTransport, Failure> {
         match connection.destination {
-            Destination::Erp | Destination::Refunds => {
-                erp::ToErp::open(&self.gateways, connection).map(Arc::new).map(AnyTransport::Erp)
-            }
-            Destination::Mail => mail::ToMail::open(&self.mailers, connection).map(Arc::new).map(AnyTransport::Mail),
-            Destination::Shop(_) => {
-                shop::ToShop::open(&self.gateways, connection).map(Arc::new).map(AnyTransport::Shop)
-            }
+            Destination::Erp | Destination::Refunds => erp::ToErp::open(&self.gateways, connection)
+                .map(Arc::new)
+                .map(AnyTransport::Erp),
+            Destination::Mail => mail::ToMail::open(&self.mailers, connection)
+                .map(Arc::new)
+                .map(AnyTransport::Mail),
+            Destination::Shop(_) => shop::ToShop::open(&self.gateways, connection)
+                .map(Arc::new)
+                .map(AnyTransport::Shop),
         }
     }
 }
 
 /// Checks that a connection's remote system is reachable and accepts the credentials. It changes
 /// nothing there.
-pub async fn ping(config: &Config, connection: &Connection, now: Timestamp) -> Result<String, Failure> {
+pub async fn ping(
+    config: &Config,
+    connection: &Connection,
+    now: Timestamp,
+) -> Result<String, Failure> {
     let Destinations { gateways, mailers } = Destinations::new(config);
     match connection.destination {
         Destination::Erp | Destination::Refunds => gateways.open(connection)?.ping(now).await,
@@ -77,9 +87,15 @@ impl AnyTransport {
         abort: impl Future<Output = ()>,
     ) -> Report {
         match self {
-            AnyTransport::Erp(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
-            AnyTransport::Shop(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
-            AnyTransport::Mail(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
+            AnyTransport::Erp(transport) => {
+                deliver(&**transport, leased, policy, lease_start, abort).await
+            }
+            AnyTransport::Shop(transport) => {
+                deliver(&**transport, leased, policy, lease_start, abort).await
+            }
+            AnyTransport::Mail(transport) => {
+                deliver(&**transport, leased, policy, lease_start, abort).await
+            }
         }
     }
 }

@@ -52,15 +52,23 @@ pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
     let rows: Vec<DueQueue> = on_db!(db, conn => diesel::sql_query(query).load(conn))?;
     // A destination that this version does not know is left to a newer one.
     let known = |row: DueQueue| {
-        Some(Queue { destination: Destination::from_text(&row.destination)?, tenant_id: row.tenant_id })
+        Some(Queue {
+            destination: Destination::from_text(&row.destination)?,
+            tenant_id: row.tenant_id,
+        })
     };
     Ok(rows.into_iter().filter_map(known).collect())
 }
 
 /// Whether the queue has a due message or an expired lease. One statement, and no lock.
 pub(super) fn has_due(db: &mut Db, queue: &Queue) -> Result<bool, DbError> {
-    let query = format!("SELECT ({}) IS TRUE AS has_due", has_due_sql("$1", "$2", &db.clock(Duration::ZERO)));
-    let query = diesel::sql_query(query).bind::<Text, _>(&queue.tenant_id).bind::<Text, _>(queue.destination.as_str());
+    let query = format!(
+        "SELECT ({}) IS TRUE AS has_due",
+        has_due_sql("$1", "$2", &db.clock(Duration::ZERO))
+    );
+    let query = diesel::sql_query(query)
+        .bind::<Text, _>(&queue.tenant_id)
+        .bind::<Text, _>(queue.destination.as_str());
     Ok(on_db!(db, conn => query.get_result::<HasDue>(conn))?.has_due)
 }
 
@@ -88,6 +96,10 @@ pub(super) fn clamp(db: &mut Db, max_delay: Duration, lease: Duration) -> Result
         .execute(conn))?;
     let at = |time: db::Timestamp| time.into_sql::<Timestamp>();
     let due_at = case_when(outbox::state.eq(State::Leased), at(now + lease)).otherwise(at(now));
-    let too_late = outbox::table.filter(sql::<Bool>(PENDING)).filter(outbox::next_attempt_at.gt(limit));
-    Ok(on_db!(db, conn => diesel::update(too_late).set(outbox::next_attempt_at.eq(due_at)).execute(conn))?)
+    let too_late = outbox::table
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::next_attempt_at.gt(limit));
+    Ok(
+        on_db!(db, conn => diesel::update(too_late).set(outbox::next_attempt_at.eq(due_at)).execute(conn))?,
+    )
 }

@@ -75,13 +75,18 @@ enum Selection {
 
 /// Leases the due messages of a queue in one transaction, and returns them with their connection.
 /// Returns `None` if nothing may be sent now.
-pub fn lease(db: &mut Db, queue: &Queue, policy: LeasePolicy) -> Result<Option<(Connection, Vec<Leased>)>, DbError> {
+pub fn lease(
+    db: &mut Db,
+    queue: &Queue,
+    policy: LeasePolicy,
+) -> Result<Option<(Connection, Vec<Leased>)>, DbError> {
     // Relays compete for the same messages. Those that come second skip the transaction.
     if !due::has_due(db, queue)? {
         return Ok(None);
     }
     db.transaction(LOCK_WAIT, |db| {
-        let Some((connection, now)) = connection::lock(db, &queue.tenant_id, queue.destination)? else {
+        let Some((connection, now)) = connection::lock(db, &queue.tenant_id, queue.destination)?
+        else {
             return Ok(None);
         };
         let leased = take(db, &connection, policy, now)?;
@@ -102,11 +107,17 @@ pub(super) fn take(
         return Ok(Vec::new());
     }
     let is_probe = breaker.state == BreakerState::HalfOpen;
-    let (running, expired): (Vec<_>, Vec<_>) = lease_ends(db, connection)?.into_iter().partition(|end| *end > now);
+    let (running, expired): (Vec<_>, Vec<_>) = lease_ends(db, connection)?
+        .into_iter()
+        .partition(|end| *end > now);
     let mut free = (policy.parallel as usize).saturating_sub(running.len());
     if is_probe {
         // A lease from before the breaker became half-open is not a probe: its relay may be dead.
-        let is_probing = running.iter().any(|end| breaker.open_until.is_none_or(|at| *end >= at + policy.length));
+        let is_probing = running.iter().any(|end| {
+            breaker
+                .open_until
+                .is_none_or(|at| *end >= at + policy.length)
+        });
         free = free.min(usize::from(!is_probing));
     }
     let mut chosen = Vec::new();
@@ -118,9 +129,21 @@ pub(super) fn take(
     if is_probe {
         // The probe rule: the newest message that was never attempted, else the one due longest.
         // Messages that have failed may be poisoned, and so may their untried neighbours.
-        chosen.extend(choose(db, connection, Selection::NewestUntried, free - chosen.len(), now)?);
+        chosen.extend(choose(
+            db,
+            connection,
+            Selection::NewestUntried,
+            free - chosen.len(),
+            now,
+        )?);
     }
-    chosen.extend(choose(db, connection, Selection::Waiting, free - chosen.len(), now)?);
+    chosen.extend(choose(
+        db,
+        connection,
+        Selection::Waiting,
+        free - chosen.len(),
+        now,
+    )?);
     begin_attempts(db, connection, chosen, is_probe, policy.length, now)
 }
 
@@ -187,7 +210,11 @@ fn follows_ledger(connection: &Connection) -> bool {
 }
 
 /// The orders with a running attempt in the connection's other queue.
-fn orders_in_flight(db: &mut Db, connection: &Connection, now: Timestamp) -> Result<Vec<OrderId>, DbError> {
+fn orders_in_flight(
+    db: &mut Db,
+    connection: &Connection,
+    now: Timestamp,
+) -> Result<Vec<OrderId>, DbError> {
     Ok(on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
         .filter(outbox::destination.eq_any(connection.destination.sharing()))
@@ -227,19 +254,43 @@ fn candidates(
 
 /// The ids of the candidates that must wait for an earlier message of their order. An order export
 /// never has to.
-fn blocked(db: &mut Db, connection: &Connection, candidates: &[Candidate]) -> Result<Vec<String>, DbError> {
-    let followers: Vec<&Candidate> = candidates.iter().filter(|candidate| !candidate.kind.is_export()).collect();
+fn blocked(
+    db: &mut Db,
+    connection: &Connection,
+    candidates: &[Candidate],
+) -> Result<Vec<String>, DbError> {
+    let followers: Vec<&Candidate> = candidates
+        .iter()
+        .filter(|candidate| !candidate.kind.is_export())
+        .collect();
     if followers.is_empty() {
         return Ok(Vec::new());
     }
-    let order_ids: Vec<&OrderId> = followers.iter().map(|follower| &follower.order_id).collect();
-    let next = ordering::next(db, &connection.tenant_id, connection.destination, &order_ids)?;
-    let blocked = followers.into_iter().filter(|follower| !next.contains(&follower.message_id));
-    Ok(blocked.map(|follower| follower.message_id.clone()).collect())
+    let order_ids: Vec<&OrderId> = followers
+        .iter()
+        .map(|follower| &follower.order_id)
+        .collect();
+    let next = ordering::next(
+        db,
+        &connection.tenant_id,
+        connection.destination,
+        &order_ids,
+    )?;
+    let blocked = followers
+        .into_iter()
+        .filter(|follower| !next.contains(&follower.message_id));
+    Ok(blocked
+        .map(|follower| follower.message_id.clone())
+        .collect())
 }
 
 /// Records the attempt of an expired lease as unknown.
-fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timestamp) -> Result<Candidate, DbError> {
+fn take_over(
+    db: &mut Db,
+    connection: &Connection,
+    lost: Candidate,
+    now: Timestamp,
+) -> Result<Candidate, DbError> {
     let tenant_id = &connection.tenant_id;
     let lease_end = lost.next_attempt_at;
     let ending = attempt::Ending {
@@ -248,7 +299,13 @@ fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timesta
         detail: "the relay stopped before it knew the outcome".to_owned(),
         unmapped: None,
     };
-    attempt::end(db, tenant_id, slice::from_ref(&lost.message_id), &ending, lease_end)?;
+    attempt::end(
+        db,
+        tenant_id,
+        slice::from_ref(&lost.message_id),
+        &ending,
+        lease_end,
+    )?;
     // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead,
     // the other relay is alive and its request is still in flight.
     let counted_attempts = lost.counted_attempts + 1;
@@ -261,7 +318,12 @@ fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timesta
             outbox::unknown_since.eq(unknown_since),
         ))
         .execute(conn))?;
-    Ok(Candidate { counted_attempts, failing_since, unknown_since, ..lost })
+    Ok(Candidate {
+        counted_attempts,
+        failing_since,
+        unknown_since,
+        ..lost
+    })
 }
 
 /// Marks the chosen messages as leased, and inserts an attempt for each.
@@ -277,7 +339,10 @@ fn begin_attempts(
         return Ok(Vec::new());
     }
     let tenant_id = &connection.tenant_id;
-    let message_ids: Vec<String> = chosen.iter().map(|candidate| candidate.message_id.clone()).collect();
+    let message_ids: Vec<String> = chosen
+        .iter()
+        .map(|candidate| candidate.message_id.clone())
+        .collect();
     // The message id is appended, so one statement gives each message its own token.
     let token = uuid::Uuid::new_v4().simple().to_string();
     let payloads: Vec<(String, String)> = on_db!(&mut *db, conn => diesel::update(outbox::table
@@ -301,7 +366,9 @@ fn begin_attempts(
     let leased = chosen.into_iter().map(|candidate| Leased {
         tenant_id: tenant_id.clone(),
         token: format!("{token}{}", candidate.message_id),
-        payload: payloads.remove(&candidate.message_id).expect("the row is locked"),
+        payload: payloads
+            .remove(&candidate.message_id)
+            .expect("the row is locked"),
         kind: candidate.kind,
         destination: connection.destination,
         message_id: candidate.message_id,
@@ -319,7 +386,8 @@ fn begin_attempts(
         ledger: None,
         restored_at: connection.restored_at,
         resend_requested: candidate.resend_requested != 0,
-        destination_changed: candidate.destination_changed != 0 && candidate.unknown_since.is_some(),
+        destination_changed: candidate.destination_changed != 0
+            && candidate.unknown_since.is_some(),
         leased_at: now,
         reclaimed: candidate.state == State::Leased,
         is_probe,
@@ -327,8 +395,16 @@ fn begin_attempts(
     });
     let follows_ledger = follows_ledger(connection);
     let complete = |leased: Leased| {
-        let ledger = if follows_ledger { ledger::load_if_changed(db, tenant_id, &leased.order_id)? } else { None };
-        Ok(Leased { not_found_since: attempt::not_found_since(db, &leased)?, ledger: ledger.map(Box::new), ..leased })
+        let ledger = if follows_ledger {
+            ledger::load_if_changed(db, tenant_id, &leased.order_id)?
+        } else {
+            None
+        };
+        Ok(Leased {
+            not_found_since: attempt::not_found_since(db, &leased)?,
+            ledger: ledger.map(Box::new),
+            ..leased
+        })
     };
     leased.map(complete).collect()
 }

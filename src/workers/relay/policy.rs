@@ -26,13 +26,18 @@ impl DeliveryPolicy {
             settle_window: config.erp_settle,
             timeout: config.erp_timeout,
             lease: config.lease,
-            retention: Retention { response_ttl: config.response_ttl, key_retention: config.key_retention },
+            retention: Retention {
+                response_ttl: config.response_ttl,
+                key_retention: config.key_retention,
+            },
         }
     }
 
     /// The longest delay after so many failures: `base * 2^(failures - 1)`, at most `cap`.
     pub(super) fn max_backoff(&self, failures: u32) -> Duration {
-        let factor = 1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX);
+        let factor = 1_u32
+            .checked_shl(failures.saturating_sub(1))
+            .unwrap_or(u32::MAX);
         self.retry.base.saturating_mul(factor).min(self.retry.cap)
     }
 
@@ -45,7 +50,8 @@ impl DeliveryPolicy {
     /// Like [`Self::backoff`], but at least half of the maximum. Otherwise a few quick probes could
     /// turn a three-second outage into a thirty-second delay.
     pub(super) fn probe_backoff(&self, failures: u32, jitter: Jitter) -> Duration {
-        self.backoff(failures, jitter).max(self.max_backoff(failures) / 2)
+        self.backoff(failures, jitter)
+            .max(self.max_backoff(failures) / 2)
     }
 
     /// The default settings.
@@ -55,11 +61,19 @@ impl DeliveryPolicy {
         let cap = Duration::from_mins(15);
         let budget = Duration::from_hours(72);
         DeliveryPolicy {
-            retry: RetryPolicy { base, cap, attempts: 20, budget },
+            retry: RetryPolicy {
+                base,
+                cap,
+                attempts: 20,
+                budget,
+            },
             settle_window: Duration::from_mins(2),
             timeout: Duration::from_secs(40),
             lease: Duration::from_mins(1),
-            retention: Retention { response_ttl: budget, key_retention: budget },
+            retention: Retention {
+                response_ttl: budget,
+                key_retention: budget,
+            },
         }
     }
 }
@@ -72,7 +86,8 @@ pub(super) struct Jitter(pub(super) u16);
 impl Jitter {
     pub(super) fn random() -> Result<Jitter, DbError> {
         let mut bytes = [0; 2];
-        getrandom::fill(&mut bytes).map_err(|error| DbError::Bug(format!("no randomness: {error}")))?;
+        getrandom::fill(&mut bytes)
+            .map_err(|error| DbError::Bug(format!("no randomness: {error}")))?;
         Ok(Jitter(u16::from_ne_bytes(bytes)))
     }
 }
@@ -84,7 +99,15 @@ mod tests {
     #[test]
     fn backoff_doubles_up_to_the_cap() {
         let policy = DeliveryPolicy::example();
-        for (failures, seconds) in [(0, 1), (1, 1), (2, 2), (5, 16), (10, 512), (11, 900), (4_000_000, 900)] {
+        for (failures, seconds) in [
+            (0, 1),
+            (1, 1),
+            (2, 2),
+            (5, 16),
+            (10, 512),
+            (11, 900),
+            (4_000_000, 900),
+        ] {
             let longest = Duration::from_secs(seconds);
             assert_eq!(policy.backoff(failures, Jitter(u16::MAX)), longest);
             assert_eq!(policy.backoff(failures, Jitter(0)), Duration::ZERO);

@@ -67,22 +67,32 @@ pub(super) fn commit_attempts(
         if matches!(mode, Mode::Retry) {
             db.wait_for_locks(RETRY_LOCK_WAIT)?;
         }
-        let now = locked.as_ref().map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
+        let now = locked
+            .as_ref()
+            .map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
         let mut written = Vec::new();
         for batch in batches(finished) {
             written.extend(record(db, &queue.tenant_id, &batch, policy, now)?);
         }
-        let (recorded, lost): (Vec<_>, Vec<_>) =
-            finished.iter().partition(|attempt| written.contains(&attempt.leased.message_id));
-        let lost = lost.into_iter().map(|attempt| attempt.leased.message_id.clone()).collect();
+        let (recorded, lost): (Vec<_>, Vec<_>) = finished
+            .iter()
+            .partition(|attempt| written.contains(&attempt.leased.message_id));
+        let lost = lost
+            .into_iter()
+            .map(|attempt| attempt.leased.message_id.clone())
+            .collect();
         // The row is missing while an operator replaces the connection.
-        let Some((before, _)) = locked else { return Ok(Committed { lost, leased: None }) };
+        let Some((before, _)) = locked else {
+            return Ok(Committed { lost, leased: None });
+        };
         if found_lost_order(&before, &recorded, policy, now) {
             connection::poll::rewind(db, &before, now)?;
         }
         let after = circuit_breaker::update(db, &before, &recorded, policy, now)?;
         let leased = match mode {
-            Mode::RecordAndLease(leasing) => Some((after.clone(), lease::take(db, &after, leasing, now)?)),
+            Mode::RecordAndLease(leasing) => {
+                Some((after.clone(), lease::take(db, &after, leasing, now)?))
+            }
             Mode::Record | Mode::Retry => None,
         };
         breaker_change = Some((before, after));
@@ -101,7 +111,9 @@ fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
     let mut rest = Vec::from_iter(finished);
     while !rest.is_empty() {
         let mut orders = HashSet::new();
-        let (batch, later) = rest.into_iter().partition(|attempt| orders.insert(&attempt.leased.order_id));
+        let (batch, later) = rest
+            .into_iter()
+            .partition(|attempt| orders.insert(&attempt.leased.order_id));
         batches.push(batch);
         rest = later;
     }
@@ -110,10 +122,17 @@ fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
 
 /// Whether the ERP already had an order that a recent restore lost here. The polls since the
 /// restore have skipped its shipments.
-fn found_lost_order(erp: &Connection, recorded: &[&FinishedAttempt], policy: &DeliveryPolicy, now: Timestamp) -> bool {
-    erp.restored_at.is_some_and(|at| now < at + policy.retention.response_ttl)
+fn found_lost_order(
+    erp: &Connection,
+    recorded: &[&FinishedAttempt],
+    policy: &DeliveryPolicy,
+    now: Timestamp,
+) -> bool {
+    erp.restored_at
+        .is_some_and(|at| now < at + policy.retention.response_ttl)
         && recorded.iter().any(|attempt| {
-            attempt.leased.kind.is_export() && Outcome::of(&attempt.report.result) == Outcome::AlreadyThere
+            attempt.leased.kind.is_export()
+                && Outcome::of(&attempt.report.result) == Outcome::AlreadyThere
         })
 }
 
@@ -126,12 +145,19 @@ fn record(
     now: Timestamp,
 ) -> Result<Vec<String>, DbError> {
     // Lock orders before messages, as every command does.
-    let order_ids: Vec<&OrderId> = batch.iter().map(|attempt| &attempt.leased.order_id).collect();
+    let order_ids: Vec<&OrderId> = batch
+        .iter()
+        .map(|attempt| &attempt.leased.order_id)
+        .collect();
     let orders = order::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
     for attempt in batch {
         attempt::prune(db, &attempt.leased)?;
-        plans.push((&attempt.leased, &attempt.report.result, retry::plan(attempt, policy, Jitter::random()?, now)));
+        plans.push((
+            &attempt.leased,
+            &attempt.report.result,
+            retry::plan(attempt, policy, Jitter::random()?, now),
+        ));
     }
     let mut written = write(db, tenant_id, &plans, now)?;
     let mut transitions = Vec::new();
@@ -144,8 +170,11 @@ fn record(
             }
             written.push(leased.message_id.clone());
         }
-        let order = orders.iter().find(|order| order.order_id == leased.order_id);
-        let order = order.ok_or_else(|| DbError::Bug(format!("a message has no order: {}", leased.order_id)))?;
+        let order = orders
+            .iter()
+            .find(|order| order.order_id == leased.order_id);
+        let order = order
+            .ok_or_else(|| DbError::Bug(format!("a message has no order: {}", leased.order_id)))?;
         // A retry leaves the operation as it is, unless a late result revives a dead letter.
         if plan.state == State::Waiting && !is_late {
             // The ERP certainly lacks the order, so a change that the shop sent meanwhile can
@@ -163,7 +192,10 @@ fn record(
             kind: leased.kind,
             destination: leased.destination,
             state: plan.state,
-            erp_reference: result.as_ref().ok().and_then(|receipt| receipt.erp_reference.as_deref()),
+            erp_reference: result
+                .as_ref()
+                .ok()
+                .and_then(|receipt| receipt.erp_reference.as_deref()),
             trace_id: &leased.trace_id,
             failure: result.as_ref().err(),
         });
@@ -187,11 +219,19 @@ struct MessageChange {
 }
 
 impl MessageChange {
-    fn new(leased: &Leased, result: &Result<Receipt, Failure>, plan: &Plan, now: Timestamp) -> MessageChange {
+    fn new(
+        leased: &Leased,
+        result: &Result<Receipt, Failure>,
+        plan: &Plan,
+        now: Timestamp,
+    ) -> MessageChange {
         let failure = result.as_ref().err().map(Failure::kind);
         let starts_budget = matches!(failure, Some(FailureKind::NotSent | FailureKind::Unknown));
         // An operator's permission to resend stays valid until an attempt may have used it.
-        let had_no_effect = matches!(failure, Some(FailureKind::NotSent | FailureKind::Misconfigured));
+        let had_no_effect = matches!(
+            failure,
+            Some(FailureKind::NotSent | FailureKind::Misconfigured)
+        );
         MessageChange {
             state: plan.state,
             lease_token: None,
@@ -218,7 +258,10 @@ pub fn write(
 ) -> Result<Vec<String>, DbError> {
     let mut groups: Vec<((MessageChange, Ending), Vec<&Leased>)> = Vec::new();
     for (leased, result, plan) in results {
-        let changes = (MessageChange::new(leased, result, plan, now), Ending::of(result, plan.code));
+        let changes = (
+            MessageChange::new(leased, result, plan, now),
+            Ending::of(result, plan.code),
+        );
         match groups.iter_mut().find(|(other, _)| *other == changes) {
             Some((_, leases)) => leases.push(leased),
             None => groups.push((changes, vec![leased])),
@@ -263,15 +306,25 @@ fn write_late(
         .execute(conn))?;
     if updated == 1 {
         attempt::correct(db, leased, &Ending::of(result, plan.code))?;
-        let superseded = Err(Failure::Unknown("the outcome of the previous attempt has become known".to_owned()));
-        attempt::end(db, &leased.tenant_id, slice::from_ref(&leased.message_id), &Ending::of(&superseded, None), now)?;
+        let superseded = Err(Failure::Unknown(
+            "the outcome of the previous attempt has become known".to_owned(),
+        ));
+        attempt::end(
+            db,
+            &leased.tenant_id,
+            slice::from_ref(&leased.message_id),
+            &Ending::of(&superseded, None),
+            now,
+        )?;
     }
     Ok(updated == 1)
 }
 
 /// Releases leases whose messages were not sent. They are due again, with their budget unchanged.
 pub(super) fn release(db: &mut Db, tenant_id: &TenantId, unsent: &[Leased]) -> Result<(), DbError> {
-    let result = Err(Failure::NotDelivered("the service stopped before it was sent".to_owned()));
+    let result = Err(Failure::NotDelivered(
+        "the service stopped before it was sent".to_owned(),
+    ));
     db.transaction(LOCK_WAIT, |db| {
         let now = db.now()?;
         let waiting = |unknown_since| Plan {
@@ -281,7 +334,10 @@ pub(super) fn release(db: &mut Db, tenant_id: &TenantId, unsent: &[Leased]) -> R
             counts: false,
             code: None,
         };
-        let plans: Vec<_> = unsent.iter().map(|leased| (leased, &result, waiting(leased.unknown_since))).collect();
+        let plans: Vec<_> = unsent
+            .iter()
+            .map(|leased| (leased, &result, waiting(leased.unknown_since)))
+            .collect();
         write(db, tenant_id, &plans, now).map(drop)
     })
 }

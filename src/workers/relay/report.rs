@@ -50,7 +50,13 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(result: Result<Receipt, Failure>, uncertainty: Uncertainty) -> Report {
-        Report { result, uncertainty, next: Next::Backoff, is_only_evidence: false, has_stalled: false }
+        Report {
+            result,
+            uncertainty,
+            next: Next::Backoff,
+            is_only_evidence: false,
+            has_stalled: false,
+        }
     }
 
     /// The report of a send that failed.
@@ -67,12 +73,21 @@ impl Report {
 
     /// The report of an attempt that learned nothing about an unknown outcome.
     pub(super) fn still_unknown(detail: impl Into<String>, next: Next) -> Report {
-        Report { next, ..Report::new(Err(Failure::Unknown(detail.into())), Uncertainty::Unchanged) }
+        Report {
+            next,
+            ..Report::new(Err(Failure::Unknown(detail.into())), Uncertainty::Unchanged)
+        }
     }
 
     /// The delay that the destination asked for with `Retry-After`, at most the backoff cap.
     pub(super) fn retry_after(&self, retry: &RetryPolicy) -> Option<Duration> {
-        let Err(Failure::Unavailable { retry_after: Some(delay), .. }) = self.result else { return None };
+        let Err(Failure::Unavailable {
+            retry_after: Some(delay),
+            ..
+        }) = self.result
+        else {
+            return None;
+        };
         Some(delay.min(retry.cap)).filter(|delay| !delay.is_zero())
     }
 }
@@ -98,6 +113,9 @@ impl FinishedAttempt {
     /// missing, so the refund backs off and orders keep flowing.
     pub(super) fn is_denied_refund(&self) -> bool {
         self.leased.destination == Destination::Refunds
-            && matches!(self.report.result, Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)))
+            && matches!(
+                self.report.result,
+                Err(Failure::Misconfigured(_) | Failure::Unauthorized(_))
+            )
     }
 }

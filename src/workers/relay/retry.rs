@@ -33,7 +33,12 @@ pub struct Plan {
 }
 
 /// Decides what follows an attempt that is recorded at `now`.
-pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: Jitter, now: Timestamp) -> Plan {
+pub(super) fn plan(
+    attempt: &FinishedAttempt,
+    policy: &DeliveryPolicy,
+    jitter: Jitter,
+    now: Timestamp,
+) -> Plan {
     let FinishedAttempt { leased, report } = attempt;
     let to = |state| Plan {
         state,
@@ -42,14 +47,19 @@ pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: J
         counts: false,
         code: (report.next == Next::LookupAgain).then_some(AttemptCode::NotFound),
     };
-    let Err(failure) = &report.result else { return to(State::Delivered) };
+    let Err(failure) = &report.result else {
+        return to(State::Delivered);
+    };
     match failure.kind() {
         FailureKind::Rejected if has_happened(leased.kind) => to(State::DeadLetter),
         FailureKind::Rejected => to(State::Rejected),
         FailureKind::Conflict => to(State::DeadLetter),
         FailureKind::Misconfigured if attempt.is_denied_refund() => {
             let delay = policy.probe_backoff(leased.number.unsigned_abs(), jitter);
-            Plan { next_attempt_at: now + delay, ..to(State::Waiting) }
+            Plan {
+                next_attempt_at: now + delay,
+                ..to(State::Waiting)
+            }
         }
         // Not the message's fault, so it keeps its budget. The circuit breaker paces the retries.
         FailureKind::Misconfigured => to(State::Waiting),
@@ -58,12 +68,26 @@ pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: J
             // While the destination is known to be down, only the budget's time limit runs.
             let counts = !leased.is_probe && report.retry_after(&policy.retry).is_none();
             let counted_attempts = leased.counted_attempts.unsigned_abs() + u32::from(counts);
-            if report.next == Next::Operator || is_exhausted(attempt, counted_attempts, policy, now) {
-                return Plan { counts, ..to(State::DeadLetter) };
+            if report.next == Next::Operator || is_exhausted(attempt, counted_attempts, policy, now)
+            {
+                return Plan {
+                    counts,
+                    ..to(State::DeadLetter)
+                };
             }
-            let backoff = policy
-                .backoff(if counts { counted_attempts } else { counted_attempts.min(MAX_UNCOUNTED_FAILURES) }, jitter);
-            Plan { next_attempt_at: next_attempt_at(attempt, backoff, policy, now), counts, ..to(State::Waiting) }
+            let backoff = policy.backoff(
+                if counts {
+                    counted_attempts
+                } else {
+                    counted_attempts.min(MAX_UNCOUNTED_FAILURES)
+                },
+                jitter,
+            );
+            Plan {
+                next_attempt_at: next_attempt_at(attempt, backoff, policy, now),
+                counts,
+                ..to(State::Waiting)
+            }
         }
     }
 }
@@ -80,29 +104,51 @@ fn has_happened(kind: Kind) -> bool {
 
 /// Whether the retry budget is used up. The time limit applies only once the backoff has reached
 /// its cap: days that pass during the first few attempts mean that the service was switched off.
-fn is_exhausted(attempt: &FinishedAttempt, counted_attempts: u32, policy: &DeliveryPolicy, now: Timestamp) -> bool {
+fn is_exhausted(
+    attempt: &FinishedAttempt,
+    counted_attempts: u32,
+    policy: &DeliveryPolicy,
+    now: Timestamp,
+) -> bool {
     let retry = &policy.retry;
     let failures = counted_attempts.max(attempt.leased.number.unsigned_abs() / PROBES_PER_ATTEMPT);
     let has_tried_enough = policy.max_backoff(failures) >= retry.cap.min(retry.budget);
-    counted_attempts >= retry.attempts || (has_tried_enough && failing_for(attempt, now) >= retry.budget)
+    counted_attempts >= retry.attempts
+        || (has_tried_enough && failing_for(attempt, now) >= retry.budget)
 }
 
-fn next_attempt_at(attempt: &FinishedAttempt, backoff: Duration, policy: &DeliveryPolicy, now: Timestamp) -> Timestamp {
+fn next_attempt_at(
+    attempt: &FinishedAttempt,
+    backoff: Duration,
+    policy: &DeliveryPolicy,
+    now: Timestamp,
+) -> Timestamp {
     let FinishedAttempt { leased, report } = attempt;
-    let window_end = |start: Option<Timestamp>| leased.settle_window_end(start.unwrap_or(now), policy.settle_window);
+    let window_end = |start: Option<Timestamp>| {
+        leased.settle_window_end(start.unwrap_or(now), policy.settle_window)
+    };
     match report.next {
         Next::LookupAgain => window_end(leased.not_found_since).max(now),
         Next::ConfirmRejection => window_end(leased.unknown_since).max(now),
         // Waiting as long as it has been failing doubles the delay, also for uncounted attempts.
         Next::SlowBackoff => {
-            now + failing_for(attempt, now).min(policy.retry.cap).max(policy.settle_window).max(backoff)
+            now + failing_for(attempt, now)
+                .min(policy.retry.cap)
+                .max(policy.settle_window)
+                .max(backoff)
         }
-        Next::Backoff | Next::Operator => now + backoff.max(report.retry_after(&policy.retry).unwrap_or_default()),
+        Next::Backoff | Next::Operator => {
+            now + backoff.max(report.retry_after(&policy.retry).unwrap_or_default())
+        }
     }
 }
 
 fn failing_for(attempt: &FinishedAttempt, now: Timestamp) -> Duration {
-    attempt.leased.failing_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default()
+    attempt
+        .leased
+        .failing_since
+        .and_then(|since| (now - since).to_std().ok())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -129,7 +175,10 @@ mod tests {
     }
 
     fn retry_after(seconds: u64) -> Report {
-        Report::failed(Failure::Unavailable { detail: String::new(), retry_after: Some(Duration::from_secs(seconds)) })
+        Report::failed(Failure::Unavailable {
+            detail: String::new(),
+            retry_after: Some(Duration::from_secs(seconds)),
+        })
     }
 
     fn first() -> Leased {
@@ -138,11 +187,21 @@ mod tests {
 
     /// A message with so many counted failures, the first of them `seconds` ago.
     fn after(counted_attempts: i32, seconds: u64) -> Leased {
-        Leased { counted_attempts, number: counted_attempts + 1, failing_since: Some(ago(seconds)), ..first() }
+        Leased {
+            counted_attempts,
+            number: counted_attempts + 1,
+            failing_since: Some(ago(seconds)),
+            ..first()
+        }
     }
 
     fn plan_of(leased: Leased, report: Report) -> Plan {
-        plan(&FinishedAttempt { leased, report }, &DeliveryPolicy::example(), Jitter(u16::MAX), now())
+        plan(
+            &FinishedAttempt { leased, report },
+            &DeliveryPolicy::example(),
+            Jitter(u16::MAX),
+            now(),
+        )
     }
 
     /// The next state, the longest delay in seconds, and whether the attempt counts.
@@ -151,66 +210,239 @@ mod tests {
     fn check<const N: usize>(cases: [(&str, Leased, Report, Expected); N]) {
         for (name, leased, report, expected) in cases {
             let plan = plan_of(leased, report);
-            assert_eq!((plan.state, (plan.next_attempt_at - now()).num_seconds(), plan.counts), expected, "{name}");
+            assert_eq!(
+                (
+                    plan.state,
+                    (plan.next_attempt_at - now()).num_seconds(),
+                    plan.counts
+                ),
+                expected,
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn each_kind_of_failure_has_its_consequence() {
-        let of = |kind, destination| Leased { kind, destination, ..first() };
+        let of = |kind, destination| Leased {
+            kind,
+            destination,
+            ..first()
+        };
         let payment = of(Kind::Erp(MessageType::PaymentReceived), Destination::Erp);
-        let refund = Leased { number: 3, ..of(Kind::Erp(MessageType::RefundCreated), Destination::Refunds) };
+        let refund = Leased {
+            number: 3,
+            ..of(Kind::Erp(MessageType::RefundCreated), Destination::Refunds)
+        };
         let shipment = of(Kind::Shipped, Destination::shop("web").unwrap());
         let delivered = Report::new(Ok(Receipt::created(None)), Uncertainty::Resolved);
         check([
             ("delivered", first(), delivered, (Delivered, 0, false)),
-            ("rejected order", first(), failed(Failure::Rejected), (Rejected, 0, false)),
-            ("rejected payment", payment, failed(Failure::Rejected), (DeadLetter, 0, false)),
-            ("rejected refund", refund.clone(), failed(Failure::Rejected), (DeadLetter, 0, false)),
-            ("rejected shipment", shipment, failed(Failure::Rejected), (DeadLetter, 0, false)),
-            ("conflict", first(), failed(Failure::Conflict), (DeadLetter, 0, false)),
-            ("misconfigured", after(19, 99 * HOUR), failed(Failure::Misconfigured), (Waiting, 0, false)),
-            ("refund denied", refund.clone(), failed(Failure::Unauthorized), (Waiting, 4, false)),
-            ("refund, wrong host", refund, failed(Failure::Unreachable), (Waiting, 0, false)),
-            ("not sent", first(), failed(Failure::NotDelivered), (Waiting, 1, true)),
-            ("no ERP", first(), Report::failed(Failure::NoDestination), (Withdrawn, 0, false)),
-            ("unknown", first(), failed(Failure::Unknown), (Waiting, 1, true)),
-            ("unknown, no lookup", first(), Report::still_unknown("", Next::Operator), (DeadLetter, 0, true)),
+            (
+                "rejected order",
+                first(),
+                failed(Failure::Rejected),
+                (Rejected, 0, false),
+            ),
+            (
+                "rejected payment",
+                payment,
+                failed(Failure::Rejected),
+                (DeadLetter, 0, false),
+            ),
+            (
+                "rejected refund",
+                refund.clone(),
+                failed(Failure::Rejected),
+                (DeadLetter, 0, false),
+            ),
+            (
+                "rejected shipment",
+                shipment,
+                failed(Failure::Rejected),
+                (DeadLetter, 0, false),
+            ),
+            (
+                "conflict",
+                first(),
+                failed(Failure::Conflict),
+                (DeadLetter, 0, false),
+            ),
+            (
+                "misconfigured",
+                after(19, 99 * HOUR),
+                failed(Failure::Misconfigured),
+                (Waiting, 0, false),
+            ),
+            (
+                "refund denied",
+                refund.clone(),
+                failed(Failure::Unauthorized),
+                (Waiting, 4, false),
+            ),
+            (
+                "refund, wrong host",
+                refund,
+                failed(Failure::Unreachable),
+                (Waiting, 0, false),
+            ),
+            (
+                "not sent",
+                first(),
+                failed(Failure::NotDelivered),
+                (Waiting, 1, true),
+            ),
+            (
+                "no ERP",
+                first(),
+                Report::failed(Failure::NoDestination),
+                (Withdrawn, 0, false),
+            ),
+            (
+                "unknown",
+                first(),
+                failed(Failure::Unknown),
+                (Waiting, 1, true),
+            ),
+            (
+                "unknown, no lookup",
+                first(),
+                Report::still_unknown("", Next::Operator),
+                (DeadLetter, 0, true),
+            ),
         ]);
     }
 
     #[test]
     fn backoff_grows_until_the_budget_is_used_up() {
         let not_sent = || failed(Failure::NotDelivered);
-        let probe = |number, leased| Leased { is_probe: true, number, ..leased };
+        let probe = |number, leased| Leased {
+            is_probe: true,
+            number,
+            ..leased
+        };
         check([
-            ("fifth failure", after(4, 60), not_sent(), (Waiting, 16, true)),
-            ("capped", after(18, 71 * HOUR), not_sent(), (Waiting, 900, true)),
-            ("last attempt", after(19, 60), not_sent(), (DeadLetter, 0, true)),
-            ("time is up", after(10, 72 * HOUR), not_sent(), (DeadLetter, 0, true)),
-            ("the service was off", after(9, 999 * HOUR), not_sent(), (Waiting, 512, true)),
-            ("probe", probe(20, after(19, 60)), not_sent(), (Waiting, 8, false)),
-            ("87 probes", probe(87, after(1, 72 * HOUR)), not_sent(), (Waiting, 1, false)),
-            ("88 probes", probe(88, after(1, 72 * HOUR)), not_sent(), (DeadLetter, 0, false)),
-            ("Retry-After", after(19, 60), retry_after(30), (Waiting, 30, false)),
-            ("Retry-After over the cap", first(), retry_after(24 * HOUR), (Waiting, 900, false)),
-            ("Retry-After: 0", first(), retry_after(0), (Waiting, 1, true)),
+            (
+                "fifth failure",
+                after(4, 60),
+                not_sent(),
+                (Waiting, 16, true),
+            ),
+            (
+                "capped",
+                after(18, 71 * HOUR),
+                not_sent(),
+                (Waiting, 900, true),
+            ),
+            (
+                "last attempt",
+                after(19, 60),
+                not_sent(),
+                (DeadLetter, 0, true),
+            ),
+            (
+                "time is up",
+                after(10, 72 * HOUR),
+                not_sent(),
+                (DeadLetter, 0, true),
+            ),
+            (
+                "the service was off",
+                after(9, 999 * HOUR),
+                not_sent(),
+                (Waiting, 512, true),
+            ),
+            (
+                "probe",
+                probe(20, after(19, 60)),
+                not_sent(),
+                (Waiting, 8, false),
+            ),
+            (
+                "87 probes",
+                probe(87, after(1, 72 * HOUR)),
+                not_sent(),
+                (Waiting, 1, false),
+            ),
+            (
+                "88 probes",
+                probe(88, after(1, 72 * HOUR)),
+                not_sent(),
+                (DeadLetter, 0, false),
+            ),
+            (
+                "Retry-After",
+                after(19, 60),
+                retry_after(30),
+                (Waiting, 30, false),
+            ),
+            (
+                "Retry-After over the cap",
+                first(),
+                retry_after(24 * HOUR),
+                (Waiting, 900, false),
+            ),
+            (
+                "Retry-After: 0",
+                first(),
+                retry_after(0),
+                (Waiting, 1, true),
+            ),
         ]);
     }
 
     #[test]
     fn the_settle_window_overrides_the_backoff() {
-        let unknown = || Leased { unknown_since: Some(ago(100)), ..after(15, 300) };
-        let not_found = || Leased { not_found_since: Some(ago(50)), ..unknown() };
+        let unknown = || Leased {
+            unknown_since: Some(ago(100)),
+            ..after(15, 300)
+        };
+        let not_found = || Leased {
+            not_found_since: Some(ago(50)),
+            ..unknown()
+        };
         let then = |next| Report::still_unknown("", next);
-        let stalled = Leased { stalled_at: Some(ago(10)), ..not_found() };
+        let stalled = Leased {
+            stalled_at: Some(ago(10)),
+            ..not_found()
+        };
         check([
-            ("starts at the first lookup", unknown(), then(Next::LookupAgain), (Waiting, 120, true)),
-            ("a later lookup keeps it", not_found(), then(Next::LookupAgain), (Waiting, 70, true)),
-            ("a stall restarts it", stalled, then(Next::LookupAgain), (Waiting, 110, true)),
-            ("rejection", unknown(), then(Next::ConfirmRejection), (Waiting, 20, true)),
-            ("first slow retry", first(), then(Next::SlowBackoff), (Waiting, 120, true)),
-            ("later slow retry", after(2, 400), then(Next::SlowBackoff), (Waiting, 400, true)),
+            (
+                "starts at the first lookup",
+                unknown(),
+                then(Next::LookupAgain),
+                (Waiting, 120, true),
+            ),
+            (
+                "a later lookup keeps it",
+                not_found(),
+                then(Next::LookupAgain),
+                (Waiting, 70, true),
+            ),
+            (
+                "a stall restarts it",
+                stalled,
+                then(Next::LookupAgain),
+                (Waiting, 110, true),
+            ),
+            (
+                "rejection",
+                unknown(),
+                then(Next::ConfirmRejection),
+                (Waiting, 20, true),
+            ),
+            (
+                "first slow retry",
+                first(),
+                then(Next::SlowBackoff),
+                (Waiting, 120, true),
+            ),
+            (
+                "later slow retry",
+                after(2, 400),
+                then(Next::SlowBackoff),
+                (Waiting, 400, true),
+            ),
         ]);
     }
 
@@ -227,8 +459,21 @@ mod tests {
             (retry_after(5), None, earlier),
             (failed(Failure::Unknown), now, now),
         ] {
-            let since = |unknown_since| plan_of(Leased { unknown_since, ..first() }, report.clone()).unknown_since;
-            assert_eq!([since(None), since(earlier)], [if_certain, if_unknown], "{report:?}");
+            let since = |unknown_since| {
+                plan_of(
+                    Leased {
+                        unknown_since,
+                        ..first()
+                    },
+                    report.clone(),
+                )
+                .unknown_since
+            };
+            assert_eq!(
+                [since(None), since(earlier)],
+                [if_certain, if_unknown],
+                "{report:?}"
+            );
         }
     }
 }

@@ -68,7 +68,11 @@ impl Sweep {
                 waiting.push_back((tenant_id, step));
             }
         }
-        Ok(Sweep { now, limit: limit as usize, waiting })
+        Ok(Sweep {
+            now,
+            limit: limit as usize,
+            waiting,
+        })
     }
 
     /// Whether some of its work has been due for longer than `by`.
@@ -101,7 +105,9 @@ impl Sweep {
     /// # Errors
     /// A [`DbError`] rolls back this batch only.
     pub fn clean_batch(&mut self, db: &mut Db) -> Result<Option<Batch>, DbError> {
-        let Some((tenant_id, step)) = self.waiting.pop_front() else { return Ok(None) };
+        let Some((tenant_id, step)) = self.waiting.pop_front() else {
+            return Ok(None);
+        };
         let rows = db.transaction(LOCK_WAIT, |db| match step {
             Step::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
             Step::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
@@ -109,8 +115,13 @@ impl Sweep {
         })?;
         // A short batch does not end the step: a few locked rows must not postpone all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
-        self.waiting.extend(next.map(|step| (tenant_id.clone(), step)));
-        Ok(Some(Batch { tenant_id, step, rows }))
+        self.waiting
+            .extend(next.map(|step| (tenant_id.clone(), step)));
+        Ok(Some(Batch {
+            tenant_id,
+            step,
+            rows,
+        }))
     }
 }
 
@@ -123,7 +134,9 @@ const LOCK_WAIT: Duration = Duration::from_millis(200);
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
 fn keys_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
-    operations::table.filter(operations::tenant_id.eq(tenant_id)).filter(operations::remember_until.le(now))
+    operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(operations::remember_until.le(now))
 }
 
 /// A tenant's operations past the response TTL whose response body is still stored.
@@ -154,12 +167,20 @@ fn first_step(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Result<Optio
 ///
 /// Operations and claims are not joined: the planner assumes that a key's four columns are
 /// independent, underestimates the join, and scans whole tables for each batch.
-fn forget_keys(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: usize) -> Result<usize, DbError> {
-    let due = keys_due(tenant_id, now).order(operations::remember_until).limit(rows(limit)).select((
-        operations::client_id,
-        operations::command,
-        operations::idempotency_key,
-    ));
+fn forget_keys(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    now: Timestamp,
+    limit: usize,
+) -> Result<usize, DbError> {
+    let due = keys_due(tenant_id, now)
+        .order(operations::remember_until)
+        .limit(rows(limit))
+        .select((
+            operations::client_id,
+            operations::command,
+            operations::idempotency_key,
+        ));
     let due: Vec<(String, String, String)> = load_skip_locked!(&mut *db, due)?;
     let mut by_scope: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for (client_id, command, key) in &due {
@@ -181,9 +202,16 @@ fn forget_keys(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: usize) 
 }
 
 /// Deletes up to `limit` stored response bodies and their field digests, oldest first.
-fn drop_bodies(db: &mut Db, tenant_id: &TenantId, now: Timestamp, limit: usize) -> Result<usize, DbError> {
-    let found =
-        bodies_due(tenant_id, now).order(operations::replay_until).limit(rows(limit)).select(operations::operation_id);
+fn drop_bodies(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    now: Timestamp,
+    limit: usize,
+) -> Result<usize, DbError> {
+    let found = bodies_due(tenant_id, now)
+        .order(operations::replay_until)
+        .limit(rows(limit))
+        .select(operations::operation_id);
     let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
     let nothing = None::<String>;
     Ok(on_db!(db, conn => diesel::update(operations::table
@@ -216,14 +244,20 @@ pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
     db.snapshot(|db| {
         let mut due = Vec::new();
         for tenant_id in api_key::tenants(db)? {
-            let keys = on_db!(&mut *db, conn => keys_due(&tenant_id, now).count().get_result(conn))?;
+            let keys =
+                on_db!(&mut *db, conn => keys_due(&tenant_id, now).count().get_result(conn))?;
             let bodies = on_db!(&mut *db, conn => bodies_due(&tenant_id, now)
                 .filter(operations::remember_until.gt(now))
                 .count()
                 .get_result(conn))?;
             let deliveries = inbox::count_expired(db, &tenant_id, now)?;
             if (keys, bodies, deliveries) != (0, 0, 0) {
-                due.push(Due { tenant_id, keys, bodies, deliveries });
+                due.push(Due {
+                    tenant_id,
+                    keys,
+                    bodies,
+                    deliveries,
+                });
             }
         }
         Ok(due)

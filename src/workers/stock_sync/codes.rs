@@ -16,8 +16,16 @@ pub(super) fn assign(products: &mut [Product], channel: &str, mappings: &Mapping
     let prefix = variant_id(channel, "", &[]);
     let mut targets = Targets::new();
     for (source, target) in &all {
-        if let Some((sku, id)) = source.as_variant().filter(|(_, id)| id.starts_with(&prefix)) {
-            targets.entry(sku).or_default().entry(variation_of(id)).or_default().insert(*target);
+        if let Some((sku, id)) = source
+            .as_variant()
+            .filter(|(_, id)| id.starts_with(&prefix))
+        {
+            targets
+                .entry(sku)
+                .or_default()
+                .entry(variation_of(id))
+                .or_default()
+                .insert(*target);
         }
     }
     for product in products {
@@ -30,7 +38,12 @@ pub(super) fn assign(products: &mut [Product], channel: &str, mappings: &Mapping
     }
 }
 
-fn code_of<'a>(product: &'a Product, channel: &str, mappings: &'a Mappings, targets: &Targets<'a>) -> Option<&'a str> {
+fn code_of<'a>(
+    product: &'a Product,
+    channel: &str,
+    mappings: &'a Mappings,
+    targets: &Targets<'a>,
+) -> Option<&'a str> {
     let sku = product.sku.as_deref();
     if product.id.parent.is_none() && !product.has_variations {
         return mappings.code_of(sku, None);

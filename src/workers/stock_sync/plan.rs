@@ -94,13 +94,23 @@ pub fn plan(facts: &Facts) -> Plan {
     let mut managed = HashMap::<&str, Vec<&Product>>::new();
     for product in &facts.products {
         if let Some(sku) = &product.sku {
-            managed.entry(sku).or_default().extend((product.stock != ShopStock::Unmanaged).then_some(product));
+            managed
+                .entry(sku)
+                .or_default()
+                .extend((product.stock != ShopStock::Unmanaged).then_some(product));
         }
     }
     let mut plan = Plan::default();
     let mut changed = HashSet::new();
-    for product in facts.products.iter().filter(|product| product.stock != ShopStock::Unmanaged) {
-        let sku = product.sku.clone().unwrap_or_else(|| format!("#{}", product.id.id));
+    for product in facts
+        .products
+        .iter()
+        .filter(|product| product.stock != ShopStock::Unmanaged)
+    {
+        let sku = product
+            .sku
+            .clone()
+            .unwrap_or_else(|| format!("#{}", product.id.id));
         match quantities(product, &facts.available, &managed) {
             Ok((from, available)) => {
                 let to = target(facts, &sku, from, available);
@@ -108,13 +118,22 @@ pub fn plan(facts: &Facts) -> Plan {
                     plan.unchanged += 1;
                 } else if changed.insert(sku.clone()) {
                     // One translation in a round: the shop copies its quantity to the others.
-                    plan.changes.push(Change { id: product.id, sku, from, to });
+                    plan.changes.push(Change {
+                        id: product.id,
+                        sku,
+                        from,
+                        to,
+                    });
                 }
             }
             Err(reason) => plan.unknown.push((sku, reason)),
         }
     }
-    for (sku, _) in facts.available.iter().filter(|(_, figure)| matches!(figure, Figure::Quantity(_))) {
+    for (sku, _) in facts
+        .available
+        .iter()
+        .filter(|(_, figure)| matches!(figure, Figure::Quantity(_)))
+    {
         match managed.get(sku.as_str()).map(Vec::len) {
             None => plan.only_in_erp.push(sku.clone()),
             Some(0) => plan.unmanaged.push(sku.clone()),
@@ -140,7 +159,11 @@ fn quantities(
         Figure::Untracked => Err(Unknown::Untracked),
         Figure::Ambiguous => Err(Unknown::AmbiguousInErp),
         Figure::Quantity(_) if !is_one_product(&managed[sku]) => Err(Unknown::AmbiguousInShop),
-        Figure::Quantity(_) if managed[sku].iter().any(|other| other.stock != product.stock) => {
+        Figure::Quantity(_)
+            if managed[sku]
+                .iter()
+                .any(|other| other.stock != product.stock) =>
+        {
             Err(Unknown::TranslationsDiffer)
         }
         Figure::Quantity(available) => Ok((in_shop, *available)),
@@ -149,7 +172,10 @@ fn quantities(
 
 /// Whether the products with one SKU are a single one, or its translations.
 fn is_one_product(products: &[&Product]) -> bool {
-    let languages: HashSet<&String> = products.iter().filter_map(|product| product.language.as_ref()).collect();
+    let languages: HashSet<&String> = products
+        .iter()
+        .filter_map(|product| product.language.as_ref())
+        .collect();
     products.len() == 1 || languages.len() == products.len()
 }
 
@@ -162,7 +188,9 @@ fn target(facts: &Facts, sku: &str, in_shop: Decimal, available: Decimal) -> Dec
     if !facts.is_caught_up {
         return in_shop;
     }
-    (offered - facts.in_doubt.get(sku).copied().unwrap_or_default()).floor().max(in_shop)
+    (offered - facts.in_doubt.get(sku).copied().unwrap_or_default())
+        .floor()
+        .max(in_shop)
 }
 
 /// The whole pieces to add to a product that had the quantity `first` when the round began, and has
@@ -173,5 +201,9 @@ fn target(facts: &Facts, sku: &str, in_shop: Decimal, available: Decimal) -> Dec
 #[must_use]
 pub fn delta(first: Decimal, current: Decimal, target: Decimal) -> i64 {
     let to_zero = -current.max(Decimal::ZERO).floor();
-    (target - first.max(current)).floor().max(to_zero).to_i64().unwrap_or_default()
+    (target - first.max(current))
+        .floor()
+        .max(to_zero)
+        .to_i64()
+        .unwrap_or_default()
 }

@@ -25,13 +25,23 @@ pub(super) struct Unexported {
 }
 
 /// The caller should hold a snapshot.
-pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> Result<Unexported, DbError> {
+pub(super) fn read(
+    db: &mut Db,
+    shop: &Shop,
+    connector: &dyn ShopConnector,
+) -> Result<Unexported, DbError> {
     let ordered = |payload: &String| connector.ordered(payload, &shop.channel, &shop.settings);
     let mut holding = Vec::new();
     for holder in shop::of_tenant(db, &shop.tenant_id)? {
-        let Some(connector) = connectors::shop(&holder.kind) else { continue };
+        let Some(connector) = connectors::shop(&holder.kind) else {
+            continue;
+        };
         let payloads = snapshots::holding_stock(db, &holder, MAX_ORDERS.into())?;
-        holding.extend(payloads.iter().map(|payload| connector.ordered(payload, &holder.channel, &holder.settings)));
+        holding.extend(
+            payloads
+                .iter()
+                .map(|payload| connector.ordered(payload, &holder.channel, &holder.settings)),
+        );
     }
     let queued = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
     let with_issues = issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, MAX_ORDERS.into())?;
@@ -44,13 +54,25 @@ pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> R
         let lines = match row.and_then(|row| row.snapshot) {
             Some(payload) => ordered(&payload),
             // The snapshot can expire while a change that the ERP has rejected is still open.
-            None => ours.iter().flat_map(|ours| ours.items.clone()).map(to_ordered).collect(),
+            None => ours
+                .iter()
+                .flat_map(|ours| ours.items.clone())
+                .map(to_ordered)
+                .collect(),
         };
         let stored = issues::of_order(db, &key)?.into_iter();
-        let open: Vec<Issue> = stored.filter(|(_, state)| *state == State::Open).map(|(issue, _)| issue).collect();
+        let open: Vec<Issue> = stored
+            .filter(|(_, state)| *state == State::Open)
+            .map(|(issue, _)| issue)
+            .collect();
         for line in lines {
-            let exported = ours.as_ref().map_or(Decimal::ZERO, |ours| exported(&line, ours, &open));
-            in_doubt.push(Ordered { qty: (line.qty - exported).max(Decimal::ZERO), ..line });
+            let exported = ours
+                .as_ref()
+                .map_or(Decimal::ZERO, |ours| exported(&line, ours, &open));
+            in_doubt.push(Ordered {
+                qty: (line.qty - exported).max(Decimal::ZERO),
+                ..line
+            });
         }
     }
     Ok(Unexported {
@@ -62,12 +84,26 @@ pub(super) fn read(db: &mut Db, shop: &Shop, connector: &dyn ShopConnector) -> R
     })
 }
 
-fn to_ordered(OrderLine { line_id, sku, variant_id, qty, .. }: OrderLine) -> Ordered {
-    Ordered { line_id, sku, variant_id, qty }
+fn to_ordered(
+    OrderLine {
+        line_id,
+        sku,
+        variant_id,
+        qty,
+        ..
+    }: OrderLine,
+) -> Ordered {
+    Ordered {
+        line_id,
+        sku,
+        variant_id,
+        qty,
+    }
 }
 
 fn active_order(db: &mut Db, key: &OrderKey) -> Result<Option<Order>, DbError> {
-    let Some(row) = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)? else {
+    let Some(row) = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?
+    else {
         return Ok(None);
     };
     let ledger = ledger::load(db, &key.tenant_id, &row)?;
@@ -77,10 +113,17 @@ fn active_order(db: &mut Db, key: &OrderKey) -> Result<Option<Order>, DbError> {
 /// The quantity of a shop's line that is in the ERP or pending, in spite of the order's issues.
 fn exported(theirs: &Ordered, ours: &Order, open: &[Issue]) -> Decimal {
     let line = theirs.line_id.as_ref().and_then(|id| ours.line(id));
-    let Some(line) = line.filter(|line| line.sku == theirs.sku) else { return Decimal::ZERO };
+    let Some(line) = line.filter(|line| line.sku == theirs.sku) else {
+        return Decimal::ZERO;
+    };
     let missing = |issue: &Issue| match issue.code {
         // Our order has these changes, and the ERP does not.
-        IssueCode::ChangeRejected => issue.params.changes.iter().map(|change| change.added_to(line)).sum(),
+        IssueCode::ChangeRejected => issue
+            .params
+            .changes
+            .iter()
+            .map(|change| change.added_to(line))
+            .sum(),
         // Our order does not tell what the ERP has of the shop's.
         IssueCode::OrderIdReused | IssueCode::ChangeReverted => line.qty,
         _ => Decimal::ZERO,

@@ -28,14 +28,19 @@ struct Write {
 
 impl Write {
     fn is_missing_from(&self, product: &Product) -> bool {
-        self.listed.parse().is_ok_and(|listed| product.stock == ShopStock::Quantity(listed))
+        self.listed
+            .parse()
+            .is_ok_and(|listed| product.stock == ShopStock::Quantity(listed))
     }
 }
 
 impl Unverified {
     /// Records a write that the shop has executed, or may have.
     pub(super) fn add(&mut self, id: ProductId, listed: Decimal) {
-        self.0.entry(id.id).or_insert_with(|| Write { listed: listed.to_string(), rounds: 0 });
+        self.0.entry(id.id).or_insert_with(|| Write {
+            listed: listed.to_string(),
+            rounds: 0,
+        });
     }
 
     pub(super) fn contains(&self, id: ProductId) -> bool {
@@ -51,13 +56,18 @@ impl Unverified {
     /// the others.
     pub(super) fn count_round(&mut self, probed: &[Product], changes: &[Change]) {
         let wrong: HashSet<ProductId> = changes.iter().map(|change| change.id).collect();
-        self.retain(probed, |write, product| !write.is_missing_from(product) || wrong.contains(&product.id));
+        self.retain(probed, |write, product| {
+            !write.is_missing_from(product) || wrong.contains(&product.id)
+        });
         self.0.values_mut().for_each(|write| write.rounds += 1);
     }
 
     /// Why a probed product does not converge, if it does not.
     pub(super) fn fault(&self, probed: &Product) -> Option<&'static str> {
-        let write = self.0.get(&probed.id.id).filter(|write| write.rounds > TOLERATED_ROUNDS)?;
+        let write = self
+            .0
+            .get(&probed.id.id)
+            .filter(|write| write.rounds > TOLERATED_ROUNDS)?;
         Some(if write.is_missing_from(probed) {
             "the old quantity comes back"
         } else {
@@ -67,7 +77,10 @@ impl Unverified {
 
     fn retain(&mut self, products: &[Product], is_kept: impl Fn(&Write, &Product) -> bool) {
         let mut all = std::mem::take(&mut self.0);
-        let kept = |product: &Product| all.remove_entry(&product.id.id).filter(|(_, write)| is_kept(write, product));
+        let kept = |product: &Product| {
+            all.remove_entry(&product.id.id)
+                .filter(|(_, write)| is_kept(write, product))
+        };
         self.0 = products.iter().filter_map(kept).collect();
     }
 }

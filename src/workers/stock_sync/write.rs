@@ -42,8 +42,10 @@ impl StockSyncer {
         written: &mut Written,
     ) -> Result<(), SyncError> {
         written.unverified.keep_suspects(products);
-        let mut suspects: Vec<&mut Product> =
-            products.iter_mut().filter(|product| written.unverified.contains(product.id)).collect();
+        let mut suspects: Vec<&mut Product> = products
+            .iter_mut()
+            .filter(|product| written.unverified.contains(product.id))
+            .collect();
         suspects.sort_by_key(|product| product.id);
         let groups = suspects.chunk_by_mut(|one, other| one.id.parent == other.id.parent);
         let mut batches: Vec<_> = groups.flat_map(|group| group.chunks_mut(BATCH)).collect();
@@ -57,7 +59,8 @@ impl StockSyncer {
                 }
                 Err(SyncError::Write(error)) if may_have_run(&error) => {
                     // The product is not to blame if the whole shop is down.
-                    api.products_by_id(batch[0].id.parent, &[batch[0].id.id]).await?;
+                    api.products_by_id(batch[0].id.parent, &[batch[0].id.id])
+                        .await?;
                     vec![Err(error.message)]
                 }
                 results => results?,
@@ -84,7 +87,12 @@ impl StockSyncer {
         // A product that crashes the shop takes the rest of its batch with it. In a random order,
         // that is not the same rest in every round.
         let random = RandomState::new();
-        changes.sort_by_cached_key(|change| (random.hash_one(change.id.parent), random.hash_one(change.id)));
+        changes.sort_by_cached_key(|change| {
+            (
+                random.hash_one(change.id.parent),
+                random.hash_one(change.id),
+            )
+        });
         let groups = changes.chunk_by(|one, other| one.id.parent == other.id.parent);
         let batches: Vec<&[Change]> = groups.flat_map(|group| group.chunks(BATCH)).collect();
         let mut result = Ok(());
@@ -92,7 +100,9 @@ impl StockSyncer {
         for batch in batches {
             match self.write_batch(lease, api, batch, written).await {
                 Ok(()) => failures = 0,
-                Err(SyncError::Write(error)) if may_have_run(&error) && failures + 1 < MAX_FAILURES => {
+                Err(SyncError::Write(error))
+                    if may_have_run(&error) && failures + 1 < MAX_FAILURES =>
+                {
                     (result, failures) = (Err(SyncError::Write(error)), failures + 1);
                 }
                 Err(error) => return Err(error),
@@ -108,15 +118,23 @@ impl StockSyncer {
         batch: &[Change],
         written: &mut Written,
     ) -> Result<(), SyncError> {
-        let quantities = self.current_quantities(lease, api, batch, &written.unverified).await?;
+        let quantities = self
+            .current_quantities(lease, api, batch, &written.unverified)
+            .await?;
         let steps = batch.iter().filter_map(|change| {
             let before = *quantities.get(&change.id)?;
-            Some(Step { change, before, delta: delta(change.from, before, change.to) })
+            Some(Step {
+                change,
+                before,
+                delta: delta(change.from, before, change.to),
+            })
         });
         let steps: Vec<Step<'_>> = steps.filter(|step| step.delta != 0).collect();
         let corrections = self.apply(lease, api, &steps, written).await?;
         for Step { change, .. } in self.apply(lease, api, &corrections, written).await? {
-            written.rejected.insert(change.id, "the quantity stays too high".to_owned());
+            written
+                .rejected
+                .insert(change.id, "the quantity stays too high".to_owned());
         }
         Ok(())
     }
@@ -133,15 +151,26 @@ impl StockSyncer {
         let ids: Vec<i64> = batch.iter().map(|change| change.id.id).collect();
         let mut quantities = HashMap::new();
         let mut probes = Vec::new();
-        for product in api.products_by_id(parent, &ids).await.map_err(SyncError::Write)? {
+        for product in api
+            .products_by_id(parent, &ids)
+            .await
+            .map_err(SyncError::Write)?
+        {
             if unverified.contains(product.id) {
                 probes.push((product.id.id, 0));
             } else if let ShopStock::Quantity(quantity) = product.stock {
                 quantities.insert(product.id, quantity);
             }
         }
-        for (&(id, _), result) in probes.iter().zip(self.adjust(lease, api, parent, &probes).await?) {
-            quantities.extend(result.ok().map(|quantity| (ProductId { parent, id }, quantity)));
+        for (&(id, _), result) in probes
+            .iter()
+            .zip(self.adjust(lease, api, parent, &probes).await?)
+        {
+            quantities.extend(
+                result
+                    .ok()
+                    .map(|quantity| (ProductId { parent, id }, quantity)),
+            );
         }
         Ok(quantities)
     }
@@ -156,7 +185,10 @@ impl StockSyncer {
         written: &mut Written,
     ) -> Result<Vec<Step<'a>>, SyncError> {
         let parent = steps.first().and_then(|step| step.change.id.parent);
-        let deltas: Vec<(i64, i64)> = steps.iter().map(|step| (step.change.id.id, step.delta)).collect();
+        let deltas: Vec<(i64, i64)> = steps
+            .iter()
+            .map(|step| (step.change.id.id, step.delta))
+            .collect();
         let results = self.adjust(lease, api, parent, &deltas).await;
         let is_lost = matches!(&results, Err(SyncError::Write(error)) if may_have_run(error));
         written.lost += i64::from(is_lost);
@@ -172,10 +204,16 @@ impl StockSyncer {
             match result {
                 Err(reason) => drop(written.rejected.insert(change.id, reason)),
                 Ok(after) if after == step.before => {
-                    written.rejected.insert(change.id, "the quantity did not change".to_owned());
+                    written
+                        .rejected
+                        .insert(change.id, "the quantity did not change".to_owned());
                 }
                 Ok(after) if after > expected.max(change.to) => {
-                    corrections.push(Step { change, before: after, delta: delta(after, after, change.to) });
+                    corrections.push(Step {
+                        change,
+                        before: after,
+                        delta: delta(after, after, change.to),
+                    });
                 }
                 Ok(_) => written.changed += 1,
             }
@@ -200,9 +238,17 @@ impl StockSyncer {
             let error = match work_until(deadline, api.adjust_stock(parent, deltas)).await {
                 Some(Ok(results)) => return Ok(results),
                 Some(Err(error)) => error,
-                None => ShopError { kind: ShopErrorKind::Overloaded, message: "the lease has ended".to_owned() },
+                None => ShopError {
+                    kind: ShopErrorKind::Overloaded,
+                    message: "the lease has ended".to_owned(),
+                },
             };
-            tokio::time::sleep(error.rate_limit_delay(retries).ok_or(SyncError::Write(error))?).await;
+            tokio::time::sleep(
+                error
+                    .rate_limit_delay(retries)
+                    .ok_or(SyncError::Write(error))?,
+            )
+            .await;
             retries += 1;
         }
     }

@@ -8,8 +8,14 @@ use crate::environment::Environment;
 use crate::progress::poll_until;
 
 /// The messages of every sequence.
-const MESSAGES: [&str; 6] =
-    ["order.created", "payment.received", "order.amended", "refund.created", "order.cancelled", "order.reopened"];
+const MESSAGES: [&str; 6] = [
+    "order.created",
+    "payment.received",
+    "order.amended",
+    "refund.created",
+    "order.cancelled",
+    "order.reopened",
+];
 
 /// Each step was delivered once, the balance adds up, and no unexpected issue is left.
 pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
@@ -22,8 +28,14 @@ pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
     for id in 1..=env.editing_shop.orders() {
         findings.edited += 1;
         for kind in MESSAGES {
-            let found = messages.remove(format!("{id} {kind}").as_str()).unwrap_or_default();
-            findings.expect_count(&format!("edited order {id}: {kind} messages"), found.len(), 1);
+            let found = messages
+                .remove(format!("{id} {kind}").as_str())
+                .unwrap_or_default();
+            findings.expect_count(
+                &format!("edited order {id}: {kind} messages"),
+                found.len(),
+                1,
+            );
         }
         check_balance(env, id, findings);
     }
@@ -44,7 +56,12 @@ pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
 fn check_balance(env: &Environment, id: usize, findings: &mut Findings) {
     let shop = &env.editing_shop;
     let addresses = env.addresses();
-    let read = || shop.get(&addresses, text(&shop.find(&addresses, id)?["links"], "self"));
+    let read = || {
+        shop.get(
+            &addresses,
+            text(&shop.find(&addresses, id)?["links"], "self"),
+        )
+    };
     let mut order = Value::Null;
     // A process that has just recovered may return 503 once.
     poll_until(REPLAY_LIMIT, || {
@@ -56,7 +73,9 @@ fn check_balance(env: &Environment, id: usize, findings: &mut Findings) {
     for (name, wanted) in wanted.as_object().expect("an object") {
         let found = &order["balance"][name];
         if found != wanted {
-            findings.wrong(format!("edited order {id}: {name} is {found}, not {wanted}"));
+            findings.wrong(format!(
+                "edited order {id}: {name} is {found}, not {wanted}"
+            ));
         }
     }
 }

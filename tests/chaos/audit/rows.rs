@@ -54,8 +54,14 @@ const PARTIAL_EFFECTS: [(&str, &str); 11] = [
         "payments without the operation that made them",
         "payments y WHERE NOT EXISTS (SELECT 1 FROM operations p WHERE p.tenant_id = y.tenant_id AND p.operation_id = y.operation_id)",
     ),
-    ("attempts of a relay without an end", "attempts WHERE outcome IS NULL"),
-    ("messages that are dead letters or were rejected", "outbox WHERE state NOT IN ('delivered', 'withdrawn')"),
+    (
+        "attempts of a relay without an end",
+        "attempts WHERE outcome IS NULL",
+    ),
+    (
+        "messages that are dead letters or were rejected",
+        "outbox WHERE state NOT IN ('delivered', 'withdrawn')",
+    ),
 ];
 
 /// The condition for rows that the journal must explain. Webhooks are not in it.
@@ -65,7 +71,9 @@ fn journalled() -> String {
 
 /// Counts the rows of a `FROM` clause.
 pub fn count(database: &Database, from: &str) -> i64 {
-    database.rows(&format!("SELECT count(*) AS found FROM {from}"))[0]["found"].as_i64().unwrap_or(-1)
+    database.rows(&format!("SELECT count(*) AS found FROM {from}"))[0]["found"]
+        .as_i64()
+        .unwrap_or(-1)
 }
 
 /// Each intent has a claim whose stored response is the one received, and there is no other claim.
@@ -76,8 +84,10 @@ pub fn claims_are_the_intents(database: &Database, completed: &[&Entry], finding
          ON p.tenant_id = c.tenant_id AND p.operation_id = c.operation_id WHERE c.{}",
         journalled()
     ));
-    let mut claims: HashMap<(&str, &str), &Value> =
-        rows.iter().map(|row| ((text(row, "command"), text(row, "name")), row)).collect();
+    let mut claims: HashMap<(&str, &str), &Value> = rows
+        .iter()
+        .map(|row| ((text(row, "command"), text(row, "name")), row))
+        .collect();
     for entry in completed {
         let response = &entry.responses[0];
         let Some(row) = claims.remove(&(entry.command.as_str(), entry.key.as_str())) else {
@@ -89,7 +99,10 @@ pub fn claims_are_the_intents(database: &Database, completed: &[&Entry], finding
             && row["body"].as_str() == Some(&response.body)
             && row["location"].as_str() == response.location.as_deref();
         if !is_stored {
-            findings.wrong(format!("{}: stored is {row}, the response was {response:?}", entry.key));
+            findings.wrong(format!(
+                "{}: stored is {row}, the response was {response:?}",
+                entry.key
+            ));
         }
     }
     for (_, key) in claims.keys() {
@@ -99,24 +112,40 @@ pub fn claims_are_the_intents(database: &Database, completed: &[&Entry], finding
 
 /// Each intent that got 201 has exactly one order, marked with its key. No other order exists.
 pub fn orders_are_the_intents(database: &Database, completed: &[&Entry], findings: &mut Findings) {
-    let mut rows = database.rows(&format!("SELECT order_id, document, status FROM orders WHERE {}", journalled()));
+    let mut rows = database.rows(&format!(
+        "SELECT order_id, document, status FROM orders WHERE {}",
+        journalled()
+    ));
     for row in &mut rows {
         let document: Value = serde_json::from_str(text(row, "document")).unwrap_or_default();
         row["mark"] = document["externalOrderNumber"].clone();
     }
     let mut orders = by(&rows, "mark");
-    for entry in completed.iter().filter(|entry| entry.command == "orders.create") {
+    for entry in completed
+        .iter()
+        .filter(|entry| entry.command == "orders.create")
+    {
         let sent: Value = serde_json::from_str(&entry.body).expect("a body is JSON");
-        let told: Value = serde_json::from_str(&entry.responses[0].body).expect("a response is JSON");
-        let made = orders.remove(text(&sent, "externalOrderNumber")).unwrap_or_default();
+        let told: Value =
+            serde_json::from_str(&entry.responses[0].body).expect("a response is JSON");
+        let made = orders
+            .remove(text(&sent, "externalOrderNumber"))
+            .unwrap_or_default();
         let wanted = usize::from(entry.responses[0].status == 201);
         if made.len() != wanted {
             findings.duplicates += made.len().saturating_sub(wanted) as u64;
             findings.lost += wanted.saturating_sub(made.len()) as u64;
-            findings.wrong(format!("{}: {} orders, not {wanted}", entry.key, made.len()));
+            findings.wrong(format!(
+                "{}: {} orders, not {wanted}",
+                entry.key,
+                made.len()
+            ));
         }
         if made.iter().any(|row| row["order_id"] != told["orderId"]) {
-            findings.wrong(format!("{}: the response names another order: {told}", entry.key));
+            findings.wrong(format!(
+                "{}: the response names another order: {told}",
+                entry.key
+            ));
         }
     }
     for (mark, rows) in orders {
@@ -130,14 +159,20 @@ pub fn no_partial_effects(database: &Database, completed: &[&Entry], findings: &
     for (what, from) in PARTIAL_EFFECTS {
         findings.none(what, count(database, from));
     }
-    for (command, table) in
-        [("payments.create", "payments"), ("refunds.create", "refunds"), ("reservations.create", "reservations")]
-    {
-        let made =
-            completed.iter().filter(|entry| entry.command == command && entry.responses[0].status == 201).count();
+    for (command, table) in [
+        ("payments.create", "payments"),
+        ("refunds.create", "refunds"),
+        ("reservations.create", "reservations"),
+    ] {
+        let made = completed
+            .iter()
+            .filter(|entry| entry.command == command && entry.responses[0].status == 201)
+            .count();
         let there = count(database, &format!("{table} WHERE {}", journalled()));
         if i64::try_from(made).is_ok_and(|made| made != there) {
-            findings.wrong(format!("{there} rows of {table}, and {made} responses with 201"));
+            findings.wrong(format!(
+                "{there} rows of {table}, and {made} responses with 201"
+            ));
         }
     }
 }
@@ -154,7 +189,10 @@ pub fn no_transaction_is_open(database: &Database, findings: &mut Findings) {
                 )
             };
             if !poll_until(LIMIT, || open().is_empty()) {
-                findings.wrong(format!("connections stand inside a transaction: {:?}", open()));
+                findings.wrong(format!(
+                    "connections stand inside a transaction: {:?}",
+                    open()
+                ));
             }
         }
     }

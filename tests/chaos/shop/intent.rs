@@ -63,7 +63,10 @@ impl Intent {
 
     /// The smallest order, which has no permanent identity: the key alone guards it.
     pub fn smallest(key: &str) -> Self {
-        Self::create(key, &json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "RUB"}))
+        Self::create(
+            key,
+            &json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "RUB"}),
+        )
     }
 
     /// A payment of one unit of the order's currency.
@@ -107,7 +110,8 @@ impl Intent {
             command: "shipments.create",
             method: "POST",
             path: "/v1/shipments".to_owned(),
-            body: json!({"orderId": order_id, "externalShipmentId": key, "trackingNumber": key}).to_string(),
+            body: json!({"orderId": order_id, "externalShipmentId": key, "trackingNumber": key})
+                .to_string(),
         }
     }
 
@@ -144,7 +148,11 @@ impl Family {
         let shape = SHAPES[rng.usize(0..SHAPES.len())];
         let mut body: Value = serde_json::from_str(shape).expect("a payload is JSON");
         let has_identity = rng.bool();
-        body["externalOrderId"] = if has_identity { key.clone().into() } else { Value::Null };
+        body["externalOrderId"] = if has_identity {
+            key.clone().into()
+        } else {
+            Value::Null
+        };
         if rng.u32(0..100) < 4 {
             body["items"][0]["qty"] = (-1).into();
         }
@@ -159,18 +167,26 @@ impl Family {
             }
             _ => Follows::Nothing,
         };
-        Self { order: Intent::create(&key, &body), order_body: body, follows }
+        Self {
+            order: Intent::create(&key, &body),
+            order_body: body,
+            follows,
+        }
     }
 
     /// What follows the order, once it is made.
     pub fn follower(&self, response: &Response) -> Option<Intent> {
-        let made: Value = serde_json::from_str(&response.body).ok().filter(|_| response.status == 201)?;
+        let made: Value = serde_json::from_str(&response.body)
+            .ok()
+            .filter(|_| response.status == 201)?;
         let order_id = made["orderId"].as_str()?;
         let key = |what: &str| format!("{}-{what}", self.order.key);
         let currency = self.order_body["currency"].as_str()?.to_uppercase();
         match self.follows {
             Follows::Nothing => None,
-            Follows::SameOrderUnderAnotherKey => Some(Intent::create(&key("again"), &self.order_body)),
+            Follows::SameOrderUnderAnotherKey => {
+                Some(Intent::create(&key("again"), &self.order_body))
+            }
             Follows::Payment => Some(Intent::payment(&key("paid"), order_id, &currency)),
             Follows::Refund => Some(Intent::refund(&key("refunded"), order_id, &currency)),
             Follows::Shipment => Some(Intent::shipment(&key("shipped"), order_id)),

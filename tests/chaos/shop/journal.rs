@@ -31,8 +31,17 @@ impl Journal {
     /// Begins a journal in this directory.
     pub fn begin(home: &Path) -> Self {
         let path = home.join("journal");
-        let file = OpenOptions::new().create_new(true).append(true).open(&path).expect("the directory is ours");
-        Self { path, file: Mutex::new(file), begun: Instant::now(), number: AtomicU64::new(1) }
+        let file = OpenOptions::new()
+            .create_new(true)
+            .append(true)
+            .open(&path)
+            .expect("the directory is ours");
+        Self {
+            path,
+            file: Mutex::new(file),
+            begun: Instant::now(),
+            number: AtomicU64::new(1),
+        }
     }
 
     /// Where it is.
@@ -42,20 +51,31 @@ impl Journal {
 
     /// Persists an intent.
     pub fn intend(&self, intent: &Intent) {
-        let line =
-            json!({"command": intent.command, "method": intent.method, "path": intent.path, "text": intent.body});
+        let line = json!({"command": intent.command, "method": intent.method, "path": intent.path, "text": intent.body});
         self.write("intent", intent, &line, true);
     }
 
     /// A request goes out. Returns the number that joins it with its end.
     pub fn invoke(&self, intent: &Intent, client: &str, attempt: u32) -> u64 {
         let number = self.number.fetch_add(1, Ordering::Relaxed);
-        self.write("invoke", intent, &json!({"client": client, "number": number, "attempt": attempt}), false);
+        self.write(
+            "invoke",
+            intent,
+            &json!({"client": client, "number": number, "attempt": attempt}),
+            false,
+        );
         number
     }
 
     /// The request got a stored response.
-    pub fn ok(&self, intent: &Intent, client: &str, number: u64, response: &Response, replayed: bool) {
+    pub fn ok(
+        &self,
+        intent: &Intent,
+        client: &str,
+        number: u64,
+        response: &Response,
+        replayed: bool,
+    ) {
         let line = json!({
             "client": client, "number": number, "status": response.status, "location": response.location,
             "contentType": response.content_type, "response": hash(&response.body), "text": response.body, "replayed": replayed,
@@ -65,12 +85,22 @@ impl Journal {
 
     /// The request had no effect.
     pub fn fail(&self, intent: &Intent, client: &str, number: u64, why: &str) {
-        self.write("fail", intent, &json!({"client": client, "number": number, "why": why}), false);
+        self.write(
+            "fail",
+            intent,
+            &json!({"client": client, "number": number, "why": why}),
+            false,
+        );
     }
 
     /// The request's outcome is unknown.
     pub fn info(&self, intent: &Intent, client: &str, number: u64, status: Option<u16>) {
-        self.write("info", intent, &json!({"client": client, "number": number, "status": status}), false);
+        self.write(
+            "info",
+            intent,
+            &json!({"client": client, "number": number, "status": status}),
+            false,
+        );
     }
 
     /// The shop stopped retrying.
@@ -79,12 +109,18 @@ impl Journal {
     }
 
     fn write(&self, event: &str, intent: &Intent, line: &Value, sync: bool) {
-        let at = u64::try_from(self.begun.elapsed().as_millis()).expect("a run is shorter than an age");
-        let mut whole = json!({"event": event, "at": at, "key": intent.key, "body": hash(&intent.body)});
+        let at =
+            u64::try_from(self.begun.elapsed().as_millis()).expect("a run is shorter than an age");
+        let mut whole =
+            json!({"event": event, "at": at, "key": intent.key, "body": hash(&intent.body)});
         let fields: Map<String, Value> = line.as_object().expect("a line is an object").clone();
-        whole.as_object_mut().expect("a line is an object").extend(fields);
+        whole
+            .as_object_mut()
+            .expect("a line is an object")
+            .extend(fields);
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        file.write_all(format!("{whole}\n").as_bytes()).expect("the journal can be written");
+        file.write_all(format!("{whole}\n").as_bytes())
+            .expect("the journal can be written");
         if sync {
             file.sync_data().expect("the journal can be synced");
         }
@@ -137,17 +173,24 @@ pub fn read(path: &Path) -> Vec<Entry> {
             });
             continue;
         }
-        let entry = entries.get_mut(&name).expect("an intent is journalled before it is sent");
+        let entry = entries
+            .get_mut(&name)
+            .expect("an intent is journalled before it is sent");
         match word("event").as_str() {
             "ok" => entry.responses.push(Response {
-                status: line["status"].as_u64().and_then(|status| u16::try_from(status).ok()).unwrap_or(0),
+                status: line["status"]
+                    .as_u64()
+                    .and_then(|status| u16::try_from(status).ok())
+                    .unwrap_or(0),
                 location: line["location"].as_str().map(str::to_owned),
                 content_type: line["contentType"].as_str().map(str::to_owned),
                 body: word("text"),
             }),
             "fail" if word("why") == "IdempotencyKeyConflict" => entry.conflicts += 1,
             "fail" => entry.unexpected.push(word("why")),
-            "gave-up" => entry.unexpected.push("no response before the shop gave up".to_owned()),
+            "gave-up" => entry
+                .unexpected
+                .push("no response before the shop gave up".to_owned()),
             _ => {}
         }
     }

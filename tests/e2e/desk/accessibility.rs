@@ -21,7 +21,8 @@ fn every_page_is_accessible() {
         let order = buy(&shop, "2", "TEE-2019", "DE").await;
         relay.drain(&world).await;
         let order_id = differing.trim_start_matches("/desk/orders/");
-        let payment = json!({"orderId": order_id, "amount": "4", "currency": "EUR", "method": "card"});
+        let payment =
+            json!({"orderId": order_id, "amount": "4", "currency": "EUR", "method": "card"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         support::checks::check(&world, order_id, "INV/2027/00001", "9");
         let address = format!("{order}/address");
@@ -78,10 +79,13 @@ fn auto_refresh_preserves_user_input() {
             browser.go(&format!("/desk/orders/{order_id}")).await;
             browser.fill("How was it verified?", "half a sen").await;
             // Something changes elsewhere, and the list of what happened shows it.
-            let body = json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card"});
+            let body =
+                json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card"});
             shop.post("/v1/payments", "p1", &body).await.expect(201);
             browser.reads("Paid: 1.00 EUR").await;
-            let typed = browser.run("return document.querySelector('[name=reason]').value").await;
+            let typed = browser
+                .run("return document.querySelector('[name=reason]').value")
+                .await;
             assert_eq!(typed, "half a sen");
         })
         .await;
@@ -124,7 +128,13 @@ fn keyboard_shortcuts_work() {
             browser.reads("Orders by channel").await;
             let press = async |keys: TypingData| {
                 browser.is_complete().await;
-                browser.driver.action_chain().send_keys(keys).perform().await.expect("there is a keyboard");
+                browser
+                    .driver
+                    .action_chain()
+                    .send_keys(keys)
+                    .perform()
+                    .await
+                    .expect("there is a keyboard");
             };
             press("?".into()).await;
             browser.reads("Find an order").await;

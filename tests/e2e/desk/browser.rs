@@ -42,13 +42,29 @@ impl Drop for Driver {
 
 /// Runs `body` with a new browser for the service at `address`, and closes it whatever the outcome.
 pub async fn browse(address: SocketAddr, body: impl AsyncFnOnce(&Browser)) {
-    let home = tempfile::Builder::new().prefix("orders-browser-").tempdir().expect("a directory for the browser");
+    let home = tempfile::Builder::new()
+        .prefix("orders-browser-")
+        .tempdir()
+        .expect("a directory for the browser");
     let driver = start_driver();
-    let (url, wanted) = (format!("http://127.0.0.1:{}", driver.port), capabilities(&home));
-    let session = eventually(SOON, "a browser", async || WebDriver::new(&url, wanted.clone()).await.ok()).await;
-    let browser = Browser { driver: session, base: format!("http://{address}") };
+    let (url, wanted) = (
+        format!("http://127.0.0.1:{}", driver.port),
+        capabilities(&home),
+    );
+    let session = eventually(SOON, "a browser", async || {
+        WebDriver::new(&url, wanted.clone()).await.ok()
+    })
+    .await;
+    let browser = Browser {
+        driver: session,
+        base: format!("http://{address}"),
+    };
     let outcome = AssertUnwindSafe(body(&browser)).catch_unwind().await;
-    let page = if outcome.is_err() { browser.text().await } else { String::new() };
+    let page = if outcome.is_err() {
+        browser.text().await
+    } else {
+        String::new()
+    };
     browser.driver.quit().await.expect("the browser closes");
     if let Err(panic) = outcome {
         eprintln!("the page said:\n{page}");
@@ -86,7 +102,12 @@ fn capabilities(home: &TempDir) -> Capabilities {
         &own,
     ];
     // Chromium refuses to put root into its sandbox.
-    let is_root = home.path().metadata().expect("the directory was just made").uid() == 0;
+    let is_root = home
+        .path()
+        .metadata()
+        .expect("the directory was just made")
+        .uid()
+        == 0;
     if is_root {
         arguments.push("--no-sandbox");
     }
@@ -105,7 +126,10 @@ fn quoted(text: &str) -> String {
 impl Browser {
     /// Goes to an address of the service.
     pub async fn go(&self, path: &str) {
-        self.driver.goto(format!("{}{path}", self.base)).await.expect("the page comes");
+        self.driver
+            .goto(format!("{}{path}", self.base))
+            .await
+            .expect("the page comes");
     }
 
     /// Signs in with a key, at the page that asks for it.
@@ -117,7 +141,10 @@ impl Browser {
         // A click does not wait for its page, which would overtake the next one that a test asks
         // for.
         let is_new = async || {
-            let read = self.driver.execute("return !window.isOld", Vec::new()).await;
+            let read = self
+                .driver
+                .execute("return !window.isOld", Vec::new())
+                .await;
             read.is_ok_and(|answer| answer.json() == true).then_some(())
         };
         eventually(SOON, "the page after the sign-in", is_new).await;
@@ -125,19 +152,27 @@ impl Browser {
 
     /// What the page says, as a person reads it.
     pub async fn text(&self) -> String {
-        let read = self.driver.execute("return document.body.innerText", Vec::new()).await;
-        read.ok().and_then(|text| text.json().as_str().map(str::to_owned)).unwrap_or_default()
+        let read = self
+            .driver
+            .execute("return document.body.innerText", Vec::new())
+            .await;
+        read.ok()
+            .and_then(|text| text.json().as_str().map(str::to_owned))
+            .unwrap_or_default()
     }
 
     /// Waits until the page says this.
     pub async fn reads(&self, words: &str) {
-        eventually(SOON, &format!("the words {words:?}"), async || self.text().await.contains(words).then_some(()))
-            .await;
+        eventually(SOON, &format!("the words {words:?}"), async || {
+            self.text().await.contains(words).then_some(())
+        })
+        .await;
     }
 
     /// Waits until the page and its script are there: a key that is pressed before is lost.
     pub async fn is_complete(&self) {
-        let state = async || (self.run("return document.readyState").await == "complete").then_some(());
+        let state =
+            async || (self.run("return document.readyState").await == "complete").then_some(());
         eventually(SOON, "a whole page", state).await;
     }
 
@@ -164,62 +199,111 @@ impl Browser {
 
     /// Clicks what has these words.
     pub async fn click(&self, words: &str) {
-        self.button(words).await.click().await.unwrap_or_else(|error| panic!("{words}: {error}"));
+        self.button(words)
+            .await
+            .click()
+            .await
+            .unwrap_or_else(|error| panic!("{words}: {error}"));
     }
 
     /// Types into the field that is labelled with these words, in the place of what it holds.
     pub async fn fill(&self, label: &str, text: impl Display) {
-        let path = format!("//label[contains(normalize-space(), {})]//input", quoted(label));
+        let path = format!(
+            "//label[contains(normalize-space(), {})]//input",
+            quoted(label)
+        );
         let field = self.seen(&path, label).await;
         field.clear().await.expect("a field can be emptied");
-        field.send_keys(text.to_string()).await.expect("a field takes text");
+        field
+            .send_keys(text.to_string())
+            .await
+            .expect("a field takes text");
     }
 
     /// Ticks the checkbox or radio button that is labelled with these words.
     pub async fn tick(&self, label: &str) {
-        let path = format!("//label[contains(normalize-space(), {})]//input", quoted(label));
-        self.seen(&path, label).await.click().await.expect("it can be ticked");
+        let path = format!(
+            "//label[contains(normalize-space(), {})]//input",
+            quoted(label)
+        );
+        self.seen(&path, label)
+            .await
+            .click()
+            .await
+            .expect("it can be ticked");
     }
 
     /// Types a name into the search box, and looks for it.
     pub async fn search(&self, name: &str) {
-        let field = self.driver.find(By::Css("[role=search] input")).await.expect("every page has the search");
+        let field = self
+            .driver
+            .find(By::Css("[role=search] input"))
+            .await
+            .expect("every page has the search");
         field.clear().await.expect("a field can be emptied");
-        field.send_keys(name.to_owned() + Key::Enter).await.expect("a field takes text");
+        field
+            .send_keys(name.to_owned() + Key::Enter)
+            .await
+            .expect("a field takes text");
     }
 
     /// Runs a script of the test in the page.
     pub async fn run(&self, script: &str) -> Value {
-        self.driver.execute(script, Vec::new()).await.expect("the script runs").json().clone()
+        self.driver
+            .execute(script, Vec::new())
+            .await
+            .expect("the script runs")
+            .json()
+            .clone()
     }
 
     /// What keeps people out of this page, as far as axe-core can tell: the serious and the
     /// critical.
     pub async fn accessibility_violations(&self) -> Vec<String> {
-        self.driver.execute(AXE, Vec::new()).await.expect("axe-core loads");
+        self.driver
+            .execute(AXE, Vec::new())
+            .await
+            .expect("axe-core loads");
         let look = "const done = arguments[arguments.length - 1];
             axe.run(document, { resultTypes: ['violations'] }).then((found) => done(found.violations
                 .filter((one) => ['serious', 'critical'].includes(one.impact))
                 .map((one) => one.id + ': ' + one.nodes.map((node) => node.html).join(' ; '))));";
-        let found = self.driver.execute_async(look, Vec::new()).await.expect("axe-core ends");
+        let found = self
+            .driver
+            .execute_async(look, Vec::new())
+            .await
+            .expect("axe-core ends");
         serde_json::from_value(found.json().clone()).expect("they are texts")
     }
 
     /// Moves the reader to another place on earth, such as `Pacific/Auckland`.
     pub async fn is_in(&self, zone: &str) {
         let parameters = json!({ "timezoneId": zone });
-        self.driver.cdp().send_raw("Emulation.setTimezoneOverride", parameters).await.expect("Chromium knows this");
+        self.driver
+            .cdp()
+            .send_raw("Emulation.setTimezoneOverride", parameters)
+            .await
+            .expect("Chromium knows this");
     }
 
     /// Sets the width of the viewport, which may be less than a window can have.
     pub async fn has_width(&self, pixels: u32) {
-        let metrics = json!({"width": pixels, "height": 900, "deviceScaleFactor": 1, "mobile": false});
-        self.driver.cdp().send_raw("Emulation.setDeviceMetricsOverride", metrics).await.expect("Chromium knows this");
+        let metrics =
+            json!({"width": pixels, "height": 900, "deviceScaleFactor": 1, "mobile": false});
+        self.driver
+            .cdp()
+            .send_raw("Emulation.setDeviceMetricsOverride", metrics)
+            .await
+            .expect("Chromium knows this");
     }
 
     /// The colours that the reader's system prefers: `light` or `dark`.
     pub async fn prefers(&self, scheme: &str) {
         let parameters = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
-        self.driver.cdp().send_raw("Emulation.setEmulatedMedia", parameters).await.expect("Chromium knows this");
+        self.driver
+            .cdp()
+            .send_raw("Emulation.setEmulatedMedia", parameters)
+            .await
+            .expect("Chromium knows this");
     }
 }

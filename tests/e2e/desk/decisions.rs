@@ -10,10 +10,19 @@ use support::relay::{ManualRelay, create, shop_with};
 use support::world::{TENANT, World, prove};
 
 /// The scopes of a person who decides.
-pub const SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
+pub const SCOPES: &[&str] = &[
+    "orders:read",
+    "orders:write",
+    "operations:read",
+    "operations:manage",
+];
 
 pub fn key_of(world: &World, person: &str, scopes: &[&str]) -> String {
-    world.caller(TENANT, person, scopes).api_key().expect("it was just made").to_owned()
+    world
+        .caller(TENANT, person, scopes)
+        .api_key()
+        .expect("it was just made")
+        .to_owned()
 }
 
 /// An order of this customer, with this number. It is the only one with this e-mail address.
@@ -32,7 +41,10 @@ pub fn decisions(world: &World) -> Vec<Value> {
 #[test]
 fn an_order_is_found_by_email_and_retried() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+        let (erp, relay) = (
+            FakeErp::start(),
+            ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]),
+        );
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Status(503)]);
         order_of(&shop, "1042", "Jana Novak", "jana@example.org").await;
@@ -43,7 +55,9 @@ fn an_order_is_found_by_email_and_retried() {
             browser.search("Jana@Example.org").await;
             browser.reads("Order 1042").await;
             browser.reads("It did not arrive. A retry is safe.").await;
-            browser.fill("Reason for retrying", "The ERP is back.").await;
+            browser
+                .fill("Reason for retrying", "The ERP is back.")
+                .await;
             browser.click("Retry").await;
             browser.reads("Retry scheduled").await;
             relay.drain(&world).await;
@@ -73,9 +87,13 @@ fn manual_resolution_is_recorded_in_the_audit_log() {
             browser.click("View issues").await;
             browser.reads("Check first").await;
             browser.click("1042").await;
-            browser.reads("It may have arrived, and a retry could create a duplicate.").await;
+            browser
+                .reads("It may have arrived, and a retry could create a duplicate.")
+                .await;
             browser.fill("ERP reference", "SO-77").await;
-            browser.fill("How was it verified?", "I saw it there.").await;
+            browser
+                .fill("How was it verified?", "I saw it there.")
+                .await;
             browser.click("Mark as delivered").await;
             browser.reads("The ERP has it as SO-77").await;
             browser.click("Audit log").await;
@@ -95,9 +113,18 @@ fn rejected_orders_can_be_resent_or_closed() {
     prove(Dialect::Sqlite, |world| async move {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Reject("there is no product ABC"), Step::Reject("there is no product ABC")]);
+        erp.script(&[
+            Step::Reject("there is no product ABC"),
+            Step::Reject("there is no product ABC"),
+        ]);
         for number in ["1", "2"] {
-            order_of(&shop, number, "Jana Novak", &format!("{number}@example.org")).await;
+            order_of(
+                &shop,
+                number,
+                "Jana Novak",
+                &format!("{number}@example.org"),
+            )
+            .await;
             relay.drain(&world).await;
         }
         browse(world.address(), async |browser: &Browser| {
@@ -110,7 +137,9 @@ fn rejected_orders_can_be_resent_or_closed() {
             browser.reads("The ERP has it as").await;
             browser.search("2@example.org").await;
             browser.click("Or resolve it manually").await;
-            browser.fill("Reason for closing", "The customer bought it elsewhere.").await;
+            browser
+                .fill("Reason for closing", "The customer bought it elsewhere.")
+                .await;
             browser.click("Close order").await;
             browser.reads("delivery was abandoned").await;
             browser.go("/desk/stuck").await;
@@ -125,9 +154,16 @@ fn rejected_orders_can_be_resent_or_closed() {
 #[test]
 fn bulk_retry_covers_safe_cases_and_is_idempotent() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+        let (erp, relay) = (
+            FakeErp::start(),
+            ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]),
+        );
         let shop = shop_with(&world, &erp, "hold");
-        for (number, step) in [("1", Step::Status(503)), ("2", Step::Status(503)), ("3", Step::AcceptThenCut)] {
+        for (number, step) in [
+            ("1", Step::Status(503)),
+            ("2", Step::Status(503)),
+            ("3", Step::AcceptThenCut),
+        ] {
             erp.script(&[step]);
             create(&shop, number).await;
             relay.drain(&world).await;
@@ -161,7 +197,9 @@ fn bulk_retry_covers_safe_cases_and_is_idempotent() {
 fn date_filters_use_the_browsers_time_zone() {
     prove(Dialect::Sqlite, |world| async move {
         order_of(&world.shop(), "1", "Jana", "jana@customer.example").await;
-        world.database().execute("UPDATE orders SET created_at = '2026-12-17 12:30:00'");
+        world
+            .database()
+            .execute("UPDATE orders SET created_at = '2026-12-17 12:30:00'");
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.is_in("Pacific/Auckland").await;
@@ -185,22 +223,37 @@ fn external_text_is_escaped() {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Reject("<script>document.title = 'taken'</script>")]);
-        order_of(&shop, "<img src=x onerror=alert(1)>", "=<script>document.title = 'taken'</script>", "x@example.org")
-            .await;
+        order_of(
+            &shop,
+            "<img src=x onerror=alert(1)>",
+            "=<script>document.title = 'taken'</script>",
+            "x@example.org",
+        )
+        .await;
         relay.drain(&world).await;
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             for page in ["/desk/stuck", "/desk/orders"] {
                 browser.go(page).await;
-                browser.reads("=<script>document.title = 'taken'</script>").await;
+                browser
+                    .reads("=<script>document.title = 'taken'</script>")
+                    .await;
                 browser.reads("<img src=x onerror=alert(1)>").await;
                 assert_ne!(browser.run("return document.title").await, "taken");
             }
             browser.click("<img src=x").await;
-            browser.reads("<script>document.title = 'taken'</script>").await;
+            browser
+                .reads("<script>document.title = 'taken'</script>")
+                .await;
             let cells = "return fetch('/desk/orders.csv').then((answer) => answer.text())";
             let table = browser.run(cells).await;
-            assert!(table.as_str().expect("it is text").contains("\"'=<script>document.title"), "{table}");
+            assert!(
+                table
+                    .as_str()
+                    .expect("it is text")
+                    .contains("\"'=<script>document.title"),
+                "{table}"
+            );
         })
         .await;
     });

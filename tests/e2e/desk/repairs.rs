@@ -16,7 +16,13 @@ use support::world::{TENANT, World, prove};
 pub async fn shop_with_odoo(world: &World, odoo: &FakeOdoo) -> Caller {
     world.restart(&[FAST[0], SECRET]).await;
     let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
-    set(world, &Connection { options: OPTIONS.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
+    set(
+        world,
+        &Connection {
+            options: OPTIONS.to_owned(),
+            ..remote(TENANT, Destination::Erp, "odoo", &odoo.url())
+        },
+    );
     shop
 }
 
@@ -27,12 +33,22 @@ pub async fn buy(shop: &Caller, number: &str, sku: &str, country: &str) -> Strin
         "items": [{"sku": sku, "name": "Tee", "qty": 2, "unitPrice": "5", "total": "10"}], "totals": {"gross": "10"},
         "shippingAddress": {"lastName": "Novak", "lines": ["Weg 1"], "city": "Bonn", "country": country},
     });
-    let created = shop.post("/v1/orders", number, &body).await.expect(201).json();
-    format!("/desk/orders/{}", created["orderId"].as_str().expect("every response has it"))
+    let created = shop
+        .post("/v1/orders", number, &body)
+        .await
+        .expect(201)
+        .json();
+    format!(
+        "/desk/orders/{}",
+        created["orderId"].as_str().expect("every response has it")
+    )
 }
 
 fn names(world: &World) -> Vec<Value> {
-    decisions(world).into_iter().map(|decision| decision["decision"].clone()).collect()
+    decisions(world)
+        .into_iter()
+        .map(|decision| decision["decision"].clone())
+        .collect()
 }
 
 #[test]
@@ -49,7 +65,9 @@ fn an_unknown_sku_is_mapped_and_five_orders_are_resent() {
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.click("View issues").await;
-            browser.reads("The ERP needs a product for SKU TEE-2019").await;
+            browser
+                .reads("The ERP needs a product for SKU TEE-2019")
+                .await;
             browser.click("Map and resend").await;
             browser.reads("Map SKU TEE-2019").await;
             browser.tick("Tee shirt").await;
@@ -61,10 +79,16 @@ fn an_unknown_sku_is_mapped_and_five_orders_are_resent() {
         .await;
         relay.drain(&world).await;
         let products = odoo.with(|odoo| {
-            odoo.orders.iter().map(|sale| sale["sent"][1][0]["order_line/product_id/.id"].clone()).collect::<Vec<_>>()
+            odoo.orders
+                .iter()
+                .map(|sale| sale["sent"][1][0]["order_line/product_id/.id"].clone())
+                .collect::<Vec<_>>()
         });
         assert_eq!(products, ["2"; 5]);
-        assert_eq!(names(&world), ["map", "retry", "retry", "retry", "retry", "retry"]);
+        assert_eq!(
+            names(&world),
+            ["map", "retry", "retry", "retry", "retry", "retry"]
+        );
     });
 }
 
@@ -94,7 +118,8 @@ fn an_address_is_corrected_and_the_order_is_resent() {
             browser.reads("The ERP has it as S00001").await;
         })
         .await;
-        let is_corrected = |contact: &Value| contact["zip"] == "53111" && contact["country_id"] == "DE";
+        let is_corrected =
+            |contact: &Value| contact["zip"] == "53111" && contact["country_id"] == "DE";
         assert!(odoo.with(|odoo| odoo.orders.len() == 1 && odoo.partners.iter().any(is_corrected)));
         assert_eq!(names(&world), ["correct address"]);
     });
@@ -147,7 +172,9 @@ fn the_erp_is_paused_and_resumed() {
             browser.click("Pause…").await;
             browser.fill("Reason", "Odoo is being upgraded.").await;
             browser.click("Pause now").await;
-            browser.reads("While it is paused, messages are stored").await;
+            browser
+                .reads("While it is paused, messages are stored")
+                .await;
             browser.button("Resume").await;
             let order = buy(&shop, "1001", "ABC", "DE").await;
             assert_eq!(relay.step().await, 0);
@@ -178,7 +205,10 @@ fn a_read_only_key_can_repair_nothing() {
         let order = buy(&shop, "1001", "TEE-2019", "DE").await;
         relay.drain(&world).await;
         let operation = world.rows("SELECT operation_id FROM orders")[0]["operation_id"].clone();
-        let retry = format!("/desk/operations/{}/retry", operation.as_str().expect("an id"));
+        let retry = format!(
+            "/desk/operations/{}/retry",
+            operation.as_str().expect("an id")
+        );
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "guest", &["orders:read", "operations:read"])).await;
             let controls = "return document.querySelectorAll(

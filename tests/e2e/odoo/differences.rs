@@ -9,7 +9,12 @@ use support::world::{World, on_postgres};
 const LINE: &str = "sale.order.line";
 
 /// It is invoiced by delivered quantity.
-const JUG: Article = Article { line_id: 3, sku: "JUG", cents: 20_00, rate: 19 };
+const JUG: Article = Article {
+    line_id: 3,
+    sku: "JUG",
+    cents: 20_00,
+    rate: 19,
+};
 
 impl Shop<'_> {
     /// One piece is bought, shipped and invoiced.

@@ -15,8 +15,12 @@ const LIMIT: Duration = Duration::from_mins(3);
 
 /// The books of an Odoo that has got these orders, each paid by card and refunded in part.
 fn books_of(numbers: &[&str]) -> [Vec<String>; 4] {
-    [" sale 47.36", "", " 47.36", " 11.90"]
-        .map(|rest| numbers.iter().map(|number| format!("web/{number}{rest}")).collect())
+    [" sale 47.36", "", " 47.36", " 11.90"].map(|rest| {
+        numbers
+            .iter()
+            .map(|number| format!("web/{number}{rest}"))
+            .collect()
+    })
 }
 
 async fn buy_pay_and_refund(tenant: &Tenant<'_>, number: &str) {

@@ -41,27 +41,41 @@ fn shop_and_odoo_agree_or_an_issue_says_what_to_do() {
     let first = option("SEED", 0);
     let count = option("SEQUENCES", 20);
     let seeds: Vec<u64> = (first..first + count).collect();
-    prove_within(Duration::from_mins(15 + count), Dialect::Postgres, async |world| {
-        let site = Site::open(&world);
-        sale::create_products(&site.tenant);
-        lose_responses(&site, first);
-        let mut failed = Vec::new();
-        let mut issues = BTreeMap::<String, usize>::new();
-        for batch in seeds.chunks(BATCH) {
-            let mut plays: Vec<Play<'_>> = batch.iter().map(|seed| Play::new(&site, *seed)).collect();
-            play_all(&site, &mut plays).await;
-            for code in plays.iter().flat_map(Play::open_issues) {
-                *issues.entry(code).or_default() += 1;
+    prove_within(
+        Duration::from_mins(15 + count),
+        Dialect::Postgres,
+        async |world| {
+            let site = Site::open(&world);
+            sale::create_products(&site.tenant);
+            lose_responses(&site, first);
+            let mut failed = Vec::new();
+            let mut issues = BTreeMap::<String, usize>::new();
+            for batch in seeds.chunks(BATCH) {
+                let mut plays: Vec<Play<'_>> =
+                    batch.iter().map(|seed| Play::new(&site, *seed)).collect();
+                play_all(&site, &mut plays).await;
+                for code in plays.iter().flat_map(Play::open_issues) {
+                    *issues.entry(code).or_default() += 1;
+                }
+                judge_all(&site, &mut plays).await;
+                failed.extend(
+                    plays
+                        .iter()
+                        .filter(|play| play.has_failed)
+                        .map(|play| play.seed),
+                );
+                // Orders that differ would be read again and again during the next batches.
+                world
+                    .database()
+                    .execute("UPDATE order_checks SET due_at = NULL");
             }
-            judge_all(&site, &mut plays).await;
-            failed.extend(plays.iter().filter(|play| play.has_failed).map(|play| play.seed));
-            // Orders that differ would be read again and again during the next batches.
-            world.database().execute("UPDATE order_checks SET due_at = NULL");
-        }
-        let lost = site.tenant.proxy.faults();
-        println!("{count} sequences from seed {first} with {lost} lost responses have raised {issues:?}");
-        assert!(failed.is_empty(), "see above for the seeds {failed:?}");
-    });
+            let lost = site.tenant.proxy.faults();
+            println!(
+                "{count} sequences from seed {first} with {lost} lost responses have raised {issues:?}"
+            );
+            assert!(failed.is_empty(), "see above for the seeds {failed:?}");
+        },
+    );
 }
 
 /// Loses the response to every tenth write.
@@ -70,8 +84,12 @@ fn lose_responses(site: &Site<'_>, seed: u64) {
     let mut rng = Rng::with_seed(seed);
     site.tenant.proxy.set_policy(move |request| {
         // Before version 19 the method is named in the body.
-        let text = format!("{} {}", request.word(1), request.body()).replace("write_date", "").replace('"', "/");
-        let is_write = WRITES.iter().any(|method| text.contains(&format!("/{method}")));
+        let text = format!("{} {}", request.word(1), request.body())
+            .replace("write_date", "")
+            .replace('"', "/");
+        let is_write = WRITES
+            .iter()
+            .any(|method| text.contains(&format!("/{method}")));
         (is_write && rng.u8(..10) == 0).then(|| (NetworkFault::ResponseLost, rng.fork()))
     });
 }
@@ -100,7 +118,10 @@ async fn judge_all(site: &Site<'_>, plays: &mut [Play<'_>]) {
     }
     for _ in 0..CLERK_STEPS {
         let mut has_worked = false;
-        for play in plays.iter_mut().filter(|play| play.sequence.setup.has_clerk && !play.has_failed) {
+        for play in plays
+            .iter_mut()
+            .filter(|play| play.sequence.setup.has_clerk && !play.has_failed)
+        {
             has_worked |= clerk::follow_advice(play).await;
         }
         if !has_worked {
@@ -113,7 +134,11 @@ async fn judge_all(site: &Site<'_>, plays: &mut [Play<'_>]) {
     }
     settle(site, plays).await;
     for play in plays {
-        let check = if play.sequence.setup.has_clerk { oracle::check_agreement } else { oracle::check_issues };
+        let check = if play.sequence.setup.has_clerk {
+            oracle::check_agreement
+        } else {
+            oracle::check_issues
+        };
         play.judge("with closed books", check);
     }
 }

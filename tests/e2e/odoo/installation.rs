@@ -12,7 +12,10 @@ use support::cluster::{Cluster, find_programs};
 use support::ports::free_port;
 use support::wait::until;
 
-const MASTER_DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/odoo/master_data.py");
+const MASTER_DATA: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/tools/odoo/master_data.py"
+);
 const APPS: &str = "sale_management,stock_delivery,mrp";
 /// Runs a program until standard input ends. The kernel closes that when the tests end, however
 /// they end.
@@ -53,23 +56,36 @@ impl Process {
 
     fn start(port: u16) -> Self {
         let name = format!("server-{port}");
-        let keeper = with_odoo(Command::new("sh").args(["-c", KEEPER, "keep-odoo"]), "server", &name)
-            .args(["--http-interface=127.0.0.1", "--max-cron-threads=0", &format!("--http-port={port}")])
-            // Odoo would restart itself when it has loaded many databases.
-            .args(["--limit-memory-soft=0", "--limit-memory-hard=0"])
-            .stdin(Stdio::piped())
-            .spawn()
-            .expect("sh starts");
+        let keeper = with_odoo(
+            Command::new("sh").args(["-c", KEEPER, "keep-odoo"]),
+            "server",
+            &name,
+        )
+        .args([
+            "--http-interface=127.0.0.1",
+            "--max-cron-threads=0",
+            &format!("--http-port={port}"),
+        ])
+        // Odoo would restart itself when it has loaded many databases.
+        .args(["--limit-memory-soft=0", "--limit-memory-hard=0"])
+        .stdin(Stdio::piped())
+        .spawn()
+        .expect("sh starts");
         let process = Self { port, keeper };
         let what = format!("Odoo listens; see {}", log(&name).display());
-        until(START_LIMIT, &what, || TcpStream::connect(process.address()).is_ok());
+        until(START_LIMIT, &what, || {
+            TcpStream::connect(process.address()).is_ok()
+        });
         process
     }
 }
 
 /// Creates a database with the apps and the master data, and returns its URL.
 pub fn create_template() -> String {
-    assert!(home().join("stamp").is_file(), "Odoo is not set up; `make test-odoo` does that, and runs the tests");
+    assert!(
+        home().join("stamp").is_file(),
+        "Odoo is not set up; `make test-odoo` does that, and runs the tests"
+    );
     // It is not there at the first run.
     let _ = fs::remove_dir_all(last_run());
     fs::create_dir(last_run()).expect("the directory is ours");
@@ -78,7 +94,12 @@ pub fn create_template() -> String {
     let name = Cluster::shared().create("OWNER odoo");
     install_apps(&name);
     let script = File::open(MASTER_DATA).expect("it is in the repository");
-    run(with_odoo(&mut Command::new("env"), "shell", &name).args(["--database", &name]).stdin(script), &name);
+    run(
+        with_odoo(&mut Command::new("env"), "shell", &name)
+            .args(["--database", &name])
+            .stdin(script),
+        &name,
+    );
     Cluster::shared().url(&name)
 }
 
@@ -88,23 +109,51 @@ fn install_apps(database: &str) {
     let dump = home().join(format!("{APPS}.sql"));
     let client = |program: &str| {
         let mut url = reqwest::Url::parse(&Cluster::shared().url(database)).expect("it is a URL");
-        url.set_username("odoo").and(url.set_password(Some("odoo"))).expect("the URL has a host");
-        let mut command = Command::new(find_programs().expect("PostgreSQL is running").join(program));
+        url.set_username("odoo")
+            .and(url.set_password(Some("odoo")))
+            .expect("the URL has a host");
+        let mut command = Command::new(
+            find_programs()
+                .expect("PostgreSQL is running")
+                .join(program),
+        );
         command.arg(format!("--dbname={url}"));
         command
     };
     if dump.is_file() {
         run(
-            client("psql").args(["--no-psqlrc", "--single-transaction", "--set=ON_ERROR_STOP=1", "--file"]).arg(dump),
+            client("psql")
+                .args([
+                    "--no-psqlrc",
+                    "--single-transaction",
+                    "--set=ON_ERROR_STOP=1",
+                    "--file",
+                ])
+                .arg(dump),
             database,
         );
         return;
     }
-    let install = ["--database", database, "--init", APPS, "--stop-after-init", "--no-http"];
-    run(with_odoo(&mut Command::new("env"), "server", database).args(install), database);
+    let install = [
+        "--database",
+        database,
+        "--init",
+        APPS,
+        "--stop-after-init",
+        "--no-http",
+    ];
+    run(
+        with_odoo(&mut Command::new("env"), "server", database).args(install),
+        database,
+    );
     // An interrupted run must not leave half a dump.
     let partial = last_run().join("apps.sql");
-    run(client("pg_dump").args(["--no-owner", "--file"]).arg(&partial), database);
+    run(
+        client("pg_dump")
+            .args(["--no-owner", "--file"])
+            .arg(&partial),
+        database,
+    );
     fs::rename(partial, dump).expect("the directory is writable");
 }
 
@@ -112,7 +161,11 @@ fn install_apps(database: &str) {
 fn run(command: &mut Command, database: &str) {
     let done = command.output().expect("the program exists");
     let errors = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{errors}\n{}", fs::read_to_string(log(database)).unwrap_or_default());
+    assert!(
+        done.status.success(),
+        "{errors}\n{}",
+        fs::read_to_string(log(database)).unwrap_or_default()
+    );
 }
 
 /// Gives a program that runs another one the command line of Odoo's `task`. `name` names its log.
@@ -120,12 +173,31 @@ fn with_odoo<'a>(command: &'a mut Command, task: &str, name: &str) -> &'a mut Co
     let url = reqwest::Url::parse(&Cluster::shared().url("postgres")).expect("it is a URL");
     command
         .arg(home().join("venv/bin/python"))
-        .args(["-m", "odoo", task, "--db_host=127.0.0.1", "--db_user=odoo", "--db_password=odoo"])
-        .arg(format!("--db_port={}", url.port().expect("the URL has a port")))
-        .stderr(File::options().create(true).append(true).open(log(name)).expect("the directory is ours"))
+        .args([
+            "-m",
+            "odoo",
+            task,
+            "--db_host=127.0.0.1",
+            "--db_user=odoo",
+            "--db_password=odoo",
+        ])
+        .arg(format!(
+            "--db_port={}",
+            url.port().expect("the URL has a port")
+        ))
+        .stderr(
+            File::options()
+                .create(true)
+                .append(true)
+                .open(log(name))
+                .expect("the directory is ours"),
+        )
         // Else Odoo reads the settings of the developer's own Odoo.
         .env("HOME", last_run())
-        .env("PYTHONPATH", home().join("package/usr/lib/python3/dist-packages"))
+        .env(
+            "PYTHONPATH",
+            home().join("package/usr/lib/python3/dist-packages"),
+        )
 }
 
 fn log(name: &str) -> PathBuf {

@@ -16,18 +16,28 @@ fn line(line_id: &str, sku: &str, qty: u32) -> Value {
 }
 
 fn order(number: &str, lines: &[Value], city: &str) -> Value {
-    let cents: u64 = lines.iter().map(|line| 1_190 * line["qty"].as_u64().expect("a number")).sum();
+    let cents: u64 = lines
+        .iter()
+        .map(|line| 1_190 * line["qty"].as_u64().expect("a number"))
+        .sum();
     json!({"channel": "web", "externalOrderId": number, "customerId": "c", "currency": "EUR", "items": lines,
         "totals": {"gross": format!("{}.{:02}", cents / 100, cents % 100)},
         "shippingAddress": {"lastName": "Lovelace", "lines": ["Ring 1"], "city": city, "country": "DE"}})
 }
 
 fn issues(world: &World) -> Vec<Value> {
-    world.rows("SELECT code FROM issues ORDER BY created_at").iter().map(|row| row["code"].clone()).collect()
+    world
+        .rows("SELECT code FROM issues ORDER BY created_at")
+        .iter()
+        .map(|row| row["code"].clone())
+        .collect()
 }
 
 fn fulfilment(world: &World, number: &str) -> Value {
-    world.rows(&format!("SELECT fulfilment FROM orders WHERE external_order_id = '{number}'"))[0]["fulfilment"].clone()
+    world.rows(&format!(
+        "SELECT fulfilment FROM orders WHERE external_order_id = '{number}'"
+    ))[0]["fulfilment"]
+        .clone()
 }
 
 impl Tenant<'_> {

@@ -12,8 +12,11 @@ use support::world::{World, on_postgres};
 /// Sets of two mugs and a cup. `prices` are the net prices of one set, of its mugs and of its cup.
 fn bundles(number: &str, sku: &str, sets: u32, prices: [u32; 3]) -> Value {
     let line = |id: &str, sku: &str, qty: u32, price: u32| json!({"lineId": id, "sku": sku, "qty": qty * sets, "total": (price * sets).to_string(), "taxes": [{"rate": 19}]});
-    let mut items =
-        [line("set", sku, 1, prices[0]), line("mugs", "MUG-01", 2, prices[1]), line("cup", "CUP", 1, prices[2])];
+    let mut items = [
+        line("set", sku, 1, prices[0]),
+        line("mugs", "MUG-01", 2, prices[1]),
+        line("cup", "CUP", 1, prices[2]),
+    ];
     for part in &mut items[1..] {
         part["parentLineId"] = json!("set");
     }
@@ -25,24 +28,29 @@ impl Tenant<'_> {
     /// What the warehouse has yet to ship, by product code.
     fn to_ship(&self) -> String {
         let code = "(SELECT default_code FROM product_product WHERE id = product_id)";
-        let mut moves = self
-            .odoo
-            .lines(&format!("{code}, round(product_uom_qty)"), "stock_move WHERE state NOT IN ('done', 'cancel')");
+        let mut moves = self.odoo.lines(
+            &format!("{code}, round(product_uom_qty)"),
+            "stock_move WHERE state NOT IN ('done', 'cancel')",
+        );
         moves.sort();
         moves.join(", ")
     }
 
     fn ship_all(&self) {
-        for open in
-            self.odoo.database.rows("SELECT id, product_uom_qty FROM stock_move WHERE state NOT IN ('done', 'cancel')")
-        {
+        for open in self.odoo.database.rows(
+            "SELECT id, product_uom_qty FROM stock_move WHERE state NOT IN ('done', 'cancel')",
+        ) {
             self.odoo.staff(
                 "stock.move/write",
                 &json!({"ids": [open["id"]], "vals": {"quantity": open["product_uom_qty"]}}),
             );
         }
-        let validate = json!({"ids": [self.odoo.id("stock_picking")], "context": {"skip_sms": true}});
-        assert_eq!(self.odoo.staff("stock.picking/button_validate", &validate), true);
+        let validate =
+            json!({"ids": [self.odoo.id("stock_picking")], "context": {"skip_sms": true}});
+        assert_eq!(
+            self.odoo.staff("stock.picking/button_validate", &validate),
+            true
+        );
     }
 
     fn create_goods(&self, code: &str) -> Value {
@@ -54,8 +62,10 @@ impl Tenant<'_> {
 
     fn create_kit(&self, code: &str, parts: &[(&Value, u32)]) -> Value {
         let kit = self.create_goods(code);
-        let lines: Value =
-            parts.iter().map(|(id, qty)| json!([0, 0, {"product_id": id, "product_qty": qty}])).collect();
+        let lines: Value = parts
+            .iter()
+            .map(|(id, qty)| json!([0, 0, {"product_id": id, "product_qty": qty}]))
+            .collect();
         self.create(
             "mrp.bom",
             &json!({"product_tmpl_id": self.odoo.id("product_template"), "type": "phantom", "bom_line_ids": lines}),
@@ -158,40 +168,70 @@ on_postgres! {
 #[actix_web::test]
 async fn another_company_lends_no_customer_product_or_tax() {
     let odoo = Odoo::start();
-    let create =
-        |model: &str, values: Value| odoo.staff(&format!("{model}/create"), &json!({"vals_list": [values]}))[0].take();
+    let create = |model: &str, values: Value| {
+        odoo.staff(&format!("{model}/create"), &json!({"vals_list": [values]}))[0].take()
+    };
     let own = odoo.id("res_company");
     let country = odoo.id("res_country WHERE code = 'US'");
-    let other =
-        create("res.company", json!({"name": "Another", "currency_id": odoo.id("res_currency WHERE name = 'EUR'")}));
+    let other = create(
+        "res.company",
+        json!({"name": "Another", "currency_id": odoo.id("res_currency WHERE name = 'EUR'")}),
+    );
     let user = odoo.id("res_users WHERE login = 'service'");
-    odoo.staff("res.users/write", &json!({"ids": [user], "vals": {"company_ids": [[4, other]]}}));
-    let group = create("account.tax.group", json!({"name": "Theirs", "company_id": other}));
+    odoo.staff(
+        "res.users/write",
+        &json!({"ids": [user], "vals": {"company_ids": [[4, other]]}}),
+    );
+    let group = create(
+        "account.tax.group",
+        json!({"name": "Theirs", "company_id": other}),
+    );
     create(
         "account.tax",
         json!({"name": "Theirs", "amount": 19, "company_id": other, "country_id": country, "tax_group_id": group}),
     );
-    create("product.product", json!({"name": "Theirs", "default_code": "MUG-01", "company_id": other}));
-    create("res.partner", json!({"name": "Theirs", "email": "a@example.com", "company_id": other}));
+    create(
+        "product.product",
+        json!({"name": "Theirs", "default_code": "MUG-01", "company_id": other}),
+    );
+    create(
+        "res.partner",
+        json!({"name": "Theirs", "email": "a@example.com", "company_id": other}),
+    );
 
     let gateway = gateway(&odoo, &json!({"matchEmail": "all"}));
     let advice = gateway.choices().await.expect("Odoo responds").concat();
     assert!(
-        advice.contains("has 2 companies") && advice.contains("'My Company'") && !advice.contains("Theirs"),
+        advice.contains("has 2 companies")
+            && advice.contains("'My Company'")
+            && !advice.contains("Theirs"),
         "{advice}"
     );
-    let order = order(TAXED, |order| order["billing"]["email"] = json!("a@example.com"));
+    let order = order(TAXED, |order| {
+        order["billing"]["email"] = json!("a@example.com")
+    });
     export(&odoo, &*gateway, &order).await.expect("it is sold");
-    assert_eq!(odoo.lines("state, company_id", "sale_order"), [format!("sale {own}")]);
+    assert_eq!(
+        odoo.lines("state, company_id", "sale_order"),
+        [format!("sale {own}")]
+    );
 }
 
 #[actix_web::test]
 async fn check_warns_exactly_if_rounded_prices_miss_a_total() {
     let odoo = Odoo::start();
     let accuracy = odoo.id("decimal_precision WHERE name = 'Product Price'");
-    odoo.staff("decimal.precision/write", &json!({"ids": [accuracy], "vals": {"digits": 2}}));
+    odoo.staff(
+        "decimal.precision/write",
+        &json!({"ids": [accuracy], "vals": {"digits": 2}}),
+    );
     let gateway = gateway(&odoo, &json!({}));
-    let warns = gateway.choices().await.expect("Odoo responds").concat().contains("set 'Product Price' to 6");
+    let warns = gateway
+        .choices()
+        .await
+        .expect("Odoo responds")
+        .concat()
+        .contains("set 'Product Price' to 6");
     let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true,
         "items": [{"sku": "MUG-01", "qty": 100, "unitPrice": "4.90", "taxes": [{"rate": 19}]}]});
     assert_eq!(export(&odoo, &*gateway, &order).await.is_err(), warns);

@@ -11,18 +11,30 @@ const ADMINISTRATOR: u32 = 2;
 
 /// The JSON-RPC request for a call of the JSON-2 API, such as `sale.order/action_cancel`.
 pub fn request(database: &str, key: &str, call: &str, mut named: Value) -> Value {
-    let (model, method) = call.split_once('/').expect("a call has a model and a method");
+    let (model, method) = call
+        .split_once('/')
+        .expect("a call has a model and a method");
     let method = match (method, Odoo::version()) {
         ("action_create_returns_all" | "action_create_returns", 17) => "create_returns",
         _ => method,
     };
     named["context"]["disable_cancel_warning"] = json!(true);
-    let mut positional: Vec<Value> =
-        ["ids", "vals", "vals_list"].iter().filter_map(|name| named.as_object_mut()?.remove(*name)).collect();
+    let mut positional: Vec<Value> = ["ids", "vals", "vals_list"]
+        .iter()
+        .filter_map(|name| named.as_object_mut()?.remove(*name))
+        .collect();
     for argument in &mut positional {
         translate(model, argument);
     }
-    let args = json!([database, ADMINISTRATOR, key, model, method, positional, named]);
+    let args = json!([
+        database,
+        ADMINISTRATOR,
+        key,
+        model,
+        method,
+        positional,
+        named
+    ]);
     json!({"jsonrpc": "2.0", "params": {"service": "object", "method": "execute_kw", "args": args}})
 }
 
@@ -30,10 +42,18 @@ fn translate(model: &str, values: &mut Value) {
     for record in values.as_array_mut().into_iter().flatten() {
         translate(model, record);
     }
-    for (field, value) in values.as_object_mut().map(std::mem::take).unwrap_or_default() {
+    for (field, value) in values
+        .as_object_mut()
+        .map(std::mem::take)
+        .unwrap_or_default()
+    {
         match (model, field.as_str(), Odoo::version()) {
-            (_, "is_storable", 17) => values["detailed_type"] = json!(if value == true { "product" } else { "consu" }),
-            (_, "price_include_override", 17) => values["price_include"] = json!(value == "tax_included"),
+            (_, "is_storable", 17) => {
+                values["detailed_type"] = json!(if value == true { "product" } else { "consu" })
+            }
+            (_, "price_include_override", 17) => {
+                values["price_include"] = json!(value == "tax_included")
+            }
             ("account.payment", "memo", 17) => values["ref"] = value,
             ("res.users", "group_ids", _) => values["groups_id"] = value,
             ("sale.order.line", "tax_ids", _) => values["tax_id"] = value,

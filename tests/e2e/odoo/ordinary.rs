@@ -11,7 +11,12 @@ use super::shop::{Article, BOOK, MUG, Shop, recalculate};
 use support::database::Dialect;
 use support::world::prove_within;
 
-const KIT: Article = Article { line_id: 3, sku: "SET", cents: 0, rate: 19 };
+const KIT: Article = Article {
+    line_id: 3,
+    sku: "SET",
+    cents: 0,
+    rate: 19,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purchase {
@@ -37,28 +42,61 @@ fn sixty_ordinary_orders_end_without_an_issue() {
         let mut shop = Shop::open(&world);
         let tenant = &shop.tenant;
         for rate in ["amount = 7", "amount = 19"] {
-            tenant.change("account.tax", rate, &json!({"price_include_override": "tax_excluded"}));
+            tenant.change(
+                "account.tax",
+                rate,
+                &json!({"price_include_override": "tax_excluded"}),
+            );
         }
         tenant.create_product(KIT.sku, "delivery");
         let kit = tenant.odoo.id("product_template");
-        let parts = ["CUP", "SAUCER"].map(|code| json!([0, 0, {"product_id": tenant.create_product(code, "order")}]));
-        tenant.create("mrp.bom", &json!({"product_tmpl_id": kit, "type": "phantom", "bom_line_ids": parts}));
+        let parts = ["CUP", "SAUCER"]
+            .map(|code| json!([0, 0, {"product_id": tenant.create_product(code, "order")}]));
+        tenant.create(
+            "mrp.bom",
+            &json!({"product_tmpl_id": kit, "type": "phantom", "bom_line_ids": parts}),
+        );
 
         let mut rng = Rng::with_seed(0);
-        for purchase in [Purchase::Kit, Purchase::Coupon, Purchase::Transfer, Purchase::Card].repeat(3) {
-            for course in [ReturnAndRefund, RefundBeforeShipping, Goodwill, TwoParcels, OneParcel] {
+        for purchase in [
+            Purchase::Kit,
+            Purchase::Coupon,
+            Purchase::Transfer,
+            Purchase::Card,
+        ]
+        .repeat(3)
+        {
+            for course in [
+                ReturnAndRefund,
+                RefundBeforeShipping,
+                Goodwill,
+                TwoParcels,
+                OneParcel,
+            ] {
                 let first = if purchase == Purchase::Kit { KIT } else { MUG };
-                let articles = [first, BOOK].map(|article| Article { cents: rng.i64(3_00..40_00), ..article });
+                let articles = [first, BOOK].map(|article| Article {
+                    cents: rng.i64(3_00..40_00),
+                    ..article
+                });
                 println!("{purchase:?}, {course:?}");
                 buy(&mut shop, purchase, articles).await;
                 let refunded = follow(&mut shop, course, articles).await;
                 let amount = |text: &str| text.parse::<Decimal>().expect("an amount");
                 let booked: Decimal = shop.close_books().await.split(' ').map(amount).sum();
                 let kept = amount(shop.order["total"].as_str().expect("text")) - refunded;
-                assert!((booked - kept).abs() <= Decimal::new(2, 2), "{booked} is booked of {kept}");
+                assert!(
+                    (booked - kept).abs() <= Decimal::new(2, 2),
+                    "{booked} is booked of {kept}"
+                );
             }
         }
-        assert_eq!((world.count("order_checks WHERE verdict = 'agrees'"), world.count("issues")), (60, 0));
+        assert_eq!(
+            (
+                world.count("order_checks WHERE verdict = 'agrees'"),
+                world.count("issues")
+            ),
+            (60, 0)
+        );
     });
 }
 
@@ -80,8 +118,12 @@ async fn buy(shop: &mut Shop<'_>, purchase: Purchase, articles: [Article; 2]) {
         Purchase::Coupon => {
             let discounted = |article: Article| {
                 let mut line = article.line(2);
-                line["subtotal"] =
-                    Article { cents: article.cents + 100 + article.rate, ..article }.line(2)["total"].take();
+                line["subtotal"] = Article {
+                    cents: article.cents + 100 + article.rate,
+                    ..article
+                }
+                .line(2)["total"]
+                    .take();
                 line
             };
             shop.begin_order();
@@ -127,7 +169,11 @@ async fn follow(shop: &mut Shop<'_>, course: Course, articles: [Article; 2]) -> 
             shop.tenant.reverse_transfer(2, "BACK");
             shop.settle().await;
             shop.expect_issue("goods_returned", "");
-            shop.refund(&(price + price).to_string(), &articles.map(|article| (article, 2))).await;
+            shop.refund(
+                &(price + price).to_string(),
+                &articles.map(|article| (article, 2)),
+            )
+            .await;
             price + price
         }
     }

@@ -18,27 +18,60 @@ use support::world::{World, on_both_databases};
 async fn gateway_passes_the_conformance_suite() {
     let odoo = Odoo::start();
     let gateways = Gateways::new(secrets(), Duration::from_mins(4), true);
-    let gateway = gateways.open(&connection(&odoo, odoo.address())).expect("it is well configured");
-    let now = NaiveDate::from_ymd_opt(2026, 1, 1).and_then(|day| day.and_hms_opt(0, 0, 0)).expect("a date");
-    let trial = |prefix| Trial { kind: "odoo", prefix, sku: "MUG-01", now, since: now };
-    let payments = || odoo.database.count("account_payment WHERE state <> 'draft'");
+    let gateway = gateways
+        .open(&connection(&odoo, odoo.address()))
+        .expect("it is well configured");
+    let now = NaiveDate::from_ymd_opt(2026, 1, 1)
+        .and_then(|day| day.and_hms_opt(0, 0, 0))
+        .expect("a date");
+    let trial = |prefix| Trial {
+        kind: "odoo",
+        prefix,
+        sku: "MUG-01",
+        now,
+        since: now,
+    };
+    let payments = || {
+        odoo.database
+            .count("account_payment WHERE state <> 'draft'")
+    };
 
     check_conformance(&*gateway, &trial("plain")).await;
-    assert_eq!((odoo.lines("state", "sale_order").join(" "), payments()), ("cancel sale".to_owned(), 1));
+    assert_eq!(
+        (odoo.lines("state", "sale_order").join(" "), payments()),
+        ("cancel sale".to_owned(), 1)
+    );
     check_payment_notes(&*gateway, &trial("restored")).await;
     assert_eq!(payments(), 5);
     check_payments_after_restore(&*gateway, &trial("booked"), "card").await;
     assert_eq!(payments(), 9);
     check_payments_after_restore(&*gateway, &trial("noted"), "cod").await;
-    assert_eq!(odoo.database.count("mail_message WHERE model = 'sale.order' AND body LIKE '%cod%'"), 4);
+    assert_eq!(
+        odoo.database
+            .count("mail_message WHERE model = 'sale.order' AND body LIKE '%cod%'"),
+        4
+    );
 
     // Odoo's unique constraint, not our lookup, decides between concurrent requests.
     let order = trial("race").delivery(MessageType::OrderCreated, 1);
     let taken = join_all((0..4).map(|_| gateway.send(&order))).await;
-    assert_eq!(odoo.database.count("sale_order WHERE origin LIKE 'race/%'"), 1, "{taken:?}");
+    assert_eq!(
+        odoo.database.count("sale_order WHERE origin LIKE 'race/%'"),
+        1,
+        "{taken:?}"
+    );
 
-    check_mappings(&gateways, &connection(&odoo, odoo.address()), &trial("mapped")).await;
-    assert_eq!(odoo.database.count("sale_order WHERE origin LIKE 'mapped/%'"), 1);
+    check_mappings(
+        &gateways,
+        &connection(&odoo, odoo.address()),
+        &trial("mapped"),
+    )
+    .await;
+    assert_eq!(
+        odoo.database
+            .count("sale_order WHERE origin LIKE 'mapped/%'"),
+        1
+    );
 }
 
 /// Name, total and the other fields of each order.
@@ -47,15 +80,31 @@ fn table() -> Vec<(&'static str, &'static str, Value)> {
     let gross = |items: &[Value]| json!({"items": items, "pricesIncludeTax": true});
     let other = |kind: &str, total: &str| json!({"kind": kind, "name": kind, "qty": 1, "total": total, "taxes": [{"rate": 19}]});
     vec![
-        ("two-rates", "52.60", json!({"items": [line("2", "19.90", 19), line("1", "4.90", 7)]})),
+        (
+            "two-rates",
+            "52.60",
+            json!({"items": [line("2", "19.90", 19), line("1", "4.90", 7)]}),
+        ),
         (
             "shipping-and-discount",
             "19.89",
-            gross(&[line("1", "19.99", 19), other("shipping", "4.90"), other("discount", "-5")]),
+            gross(&[
+                line("1", "19.99", 19),
+                other("shipping", "4.90"),
+                other("discount", "-5"),
+            ]),
         ),
         ("300-pieces", "297.00", gross(&[line("300", "0.99", 19)])),
-        ("between-two-prices", "0.47", gross(&[line("1", "0.47", 19)])),
-        ("tax-rounded-by-line", "6.93", json!({"items": vec![line("1", "0.83", 19); 7]})),
+        (
+            "between-two-prices",
+            "0.47",
+            gross(&[line("1", "0.47", 19)]),
+        ),
+        (
+            "tax-rounded-by-line",
+            "6.93",
+            json!({"items": vec![line("1", "0.83", 19); 7]}),
+        ),
     ]
 }
 

@@ -43,8 +43,15 @@ impl Template {
     fn copy(&self) -> String {
         static COPIES: AtomicU32 = AtomicU32::new(0);
         let own = self.url.path().trim_start_matches('/');
-        let name = format!("{own}_{}_{}", std::process::id(), COPIES.fetch_add(1, Ordering::Relaxed));
-        let create = format!(r#"CREATE DATABASE "{name}" OWNER "{}" TEMPLATE "{own}""#, self.owner);
+        let name = format!(
+            "{own}_{}_{}",
+            std::process::id(),
+            COPIES.fetch_add(1, Ordering::Relaxed)
+        );
+        let create = format!(
+            r#"CREATE DATABASE "{name}" OWNER "{}" TEMPLATE "{own}""#,
+            self.owner
+        );
         self.neighbour("postgres").execute(&create);
         name
     }
@@ -55,12 +62,22 @@ impl Odoo {
     pub fn start() -> Self {
         let name = template().copy();
         let (address, process) = if let Some(address) = variable("ODOO_ADDRESS") {
-            (address.parse().expect("ODOO_ADDRESS is like 127.0.0.1:8069"), None)
+            (
+                address
+                    .parse()
+                    .expect("ODOO_ADDRESS is like 127.0.0.1:8069"),
+                None,
+            )
         } else {
             let process = Process::take();
             (process.address(), Some(process))
         };
-        let odoo = Self { database: template().neighbour(&name), name, address, process: RefCell::new(process) };
+        let odoo = Self {
+            database: template().neighbour(&name),
+            name,
+            address,
+            process: RefCell::new(process),
+        };
         odoo.staff("res.users/context_get", &json!({}));
         older::add_views(&odoo.database);
         odoo
@@ -86,12 +103,16 @@ impl Odoo {
 
     /// Its major version.
     pub fn version() -> u64 {
-        template().made["version"].as_u64().expect("the version is a number")
+        template().made["version"]
+            .as_u64()
+            .expect("the version is a number")
     }
 
     /// The key of a user with the rights that docs/guides/odoo.md names.
     pub fn key() -> &'static str {
-        template().made["service"].as_str().expect("the key is text")
+        template().made["service"]
+            .as_str()
+            .expect("the key is text")
     }
 
     /// The options of a connection to it. Payments by card are booked.
@@ -104,11 +125,18 @@ impl Odoo {
     pub fn staff(&self, method: &str, body: &Value) -> Value {
         let key = template().made["staff"].as_str().expect("the key is text");
         if Self::version() < 19 {
-            let mut response = self.post("/jsonrpc", "", &older::request(&self.name, key, method, body.clone()));
+            let mut response = self.post(
+                "/jsonrpc",
+                "",
+                &older::request(&self.name, key, method, body.clone()),
+            );
             assert!(response["error"].is_null(), "{method}: {response}");
             return response["result"].take();
         }
-        let headers = format!("Authorization: bearer {key}\r\nX-Odoo-Database: {}\r\n", self.name);
+        let headers = format!(
+            "Authorization: bearer {key}\r\nX-Odoo-Database: {}\r\n",
+            self.name
+        );
         self.post(&format!("/json/2/{method}"), &headers, body)
     }
 
@@ -122,26 +150,40 @@ impl Odoo {
         let mut connection = RawConnection::open(self.address());
         connection.send(question.as_bytes());
         let answer = connection.response();
-        assert_eq!(answer.status, Some(200), "{path}: {}", String::from_utf8_lossy(&answer.body));
+        assert_eq!(
+            answer.status,
+            Some(200),
+            "{path}: {}",
+            String::from_utf8_lossy(&answer.body)
+        );
         serde_json::from_slice(&answer.body).expect("Odoo answers in JSON")
     }
 
     /// The rows of a table, or of a table and a condition, oldest first: each is these columns with
     /// blanks between them.
     pub fn lines(&self, columns: &str, table: &str) -> Vec<String> {
-        let rows = self.database.rows(&format!("SELECT concat_ws(' ', {columns}) AS line FROM {table} ORDER BY id"));
-        rows.iter().map(|row| row["line"].as_str().expect("it is text").to_owned()).collect()
+        let rows = self.database.rows(&format!(
+            "SELECT concat_ws(' ', {columns}) AS line FROM {table} ORDER BY id"
+        ));
+        rows.iter()
+            .map(|row| row["line"].as_str().expect("it is text").to_owned())
+            .collect()
     }
 
     /// The id of the newest row of a table, or of a table and a condition.
     pub fn id(&self, table: &str) -> i64 {
-        self.lines("id", table).pop().and_then(|id| id.parse().ok()).unwrap_or_else(|| panic!("no {table}"))
+        self.lines("id", table)
+            .pop()
+            .and_then(|id| id.parse().ok())
+            .unwrap_or_else(|| panic!("no {table}"))
     }
 }
 
 impl Drop for Odoo {
     fn drop(&mut self) {
-        template().neighbour("postgres").execute(&format!(r#"DROP DATABASE "{}" WITH (FORCE)"#, self.name));
+        template()
+            .neighbour("postgres")
+            .execute(&format!(r#"DROP DATABASE "{}" WITH (FORCE)"#, self.name));
         if let Some(process) = self.process.take() {
             process.release();
         }

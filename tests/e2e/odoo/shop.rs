@@ -29,8 +29,18 @@ pub struct Article {
     pub rate: i64,
 }
 
-pub const MUG: Article = Article { line_id: 1, sku: "MUG-01", cents: 12_90, rate: 19 };
-pub const BOOK: Article = Article { line_id: 2, sku: "BOOK", cents: 24_00, rate: 7 };
+pub const MUG: Article = Article {
+    line_id: 1,
+    sku: "MUG-01",
+    cents: 12_90,
+    rate: 19,
+};
+pub const BOOK: Article = Article {
+    line_id: 2,
+    sku: "BOOK",
+    cents: 24_00,
+    rate: 7,
+};
 
 impl Article {
     pub fn line(self, qty: i64) -> Value {
@@ -49,7 +59,8 @@ pub fn new_order(id: u64) -> Value {
     for field in ["number", "order_key", "transaction_id"] {
         order[field] = json!(id.to_string());
     }
-    order["tax_lines"] = json!([{"rate_id": 19, "rate_percent": 19}, {"rate_id": 7, "rate_percent": 7}]);
+    order["tax_lines"] =
+        json!([{"rate_id": 19, "rate_percent": 19}, {"rate_id": 7, "rate_percent": 7}]);
     order["shipping_lines"][0]["taxes"][0]["id"] = json!(19);
     order
 }
@@ -57,22 +68,38 @@ pub fn new_order(id: u64) -> Value {
 /// Gives an order the totals of its lines.
 pub fn recalculate(order: &mut Value) {
     let [net, tax] = ["total", "total_tax"].map(|field| {
-        let lists = ["line_items", "shipping_lines"].map(|list| order[list].as_array().expect("a list"));
-        let amounts = lists.into_iter().flatten().map(|line| line[field].as_str().expect("text"));
-        amounts.map(|amount| amount.parse::<Decimal>().expect("an amount")).sum::<Decimal>()
+        let lists =
+            ["line_items", "shipping_lines"].map(|list| order[list].as_array().expect("a list"));
+        let amounts = lists
+            .into_iter()
+            .flatten()
+            .map(|line| line[field].as_str().expect("text"));
+        amounts
+            .map(|amount| amount.parse::<Decimal>().expect("an amount"))
+            .sum::<Decimal>()
     });
     order["total"] = json!((net + tax).to_string());
     order["total_tax"] = json!(tax.to_string());
 }
 
 /// Lists a refund in an order, and returns it as the API does.
-pub fn add_refund(order: &mut Value, id: i64, time: &Value, amount: &str, goods: &[(Article, i64)]) -> Value {
+pub fn add_refund(
+    order: &mut Value,
+    id: i64,
+    time: &Value,
+    amount: &str,
+    goods: &[(Article, i64)],
+) -> Value {
     let line = |(article, qty): &(Article, i64)| {
         let mut line = article.line(-qty);
-        line["meta_data"] = json!([{"key": "_refunded_item_id", "value": article.line_id.to_string()}]);
+        line["meta_data"] =
+            json!([{"key": "_refunded_item_id", "value": article.line_id.to_string()}]);
         line
     };
-    order["refunds"].as_array_mut().expect("a list").insert(0, json!({"id": id, "total": format!("-{amount}")}));
+    order["refunds"]
+        .as_array_mut()
+        .expect("a list")
+        .insert(0, json!({"id": id, "total": format!("-{amount}")}));
     json!({"id": id, "amount": amount, "date_created_gmt": time, "line_items": goods.iter().map(line).collect::<Value>()})
 }
 
@@ -85,7 +112,12 @@ struct Api {
 
 impl Behaviour for Api {
     fn name(request: &Request) -> String {
-        request.path.split('?').next().unwrap_or_default().to_owned()
+        request
+            .path
+            .split('?')
+            .next()
+            .unwrap_or_default()
+            .to_owned()
     }
 
     fn execute(&mut self, request: &Request) -> String {
@@ -94,14 +126,20 @@ impl Behaviour for Api {
         let known = parts.next().and_then(|id| self.orders.get_mut(id));
         let body = match (request.method.as_str(), known, parts.next()) {
             ("POST", Some((order, _)), None) => {
-                order["status"] = serde_json::from_str::<Value>(&request.body).expect("JSON")["status"].take();
+                order["status"] =
+                    serde_json::from_str::<Value>(&request.body).expect("JSON")["status"].take();
                 order.clone()
             }
             ("POST", ..) => json!({"id": 1}),
             (_, Some((order, _)), None) => order.clone(),
             (_, Some((_, refunds)), Some("refunds")) => refunds.clone(),
             (_, Some(_), _) => json!([]),
-            (_, None, _) => self.orders.values().take(1).map(|(order, _)| order.clone()).collect(),
+            (_, None, _) => self
+                .orders
+                .values()
+                .take(1)
+                .map(|(order, _)| order.clone())
+                .collect(),
         };
         http_response(200, "", &body.to_string())
     }
@@ -133,14 +171,29 @@ impl<'a> Shop<'a> {
     pub fn open(world: &'a World) -> Self {
         let api = Scripted::<Api>::start();
         let url = format!("http://{}", api.address());
-        let options = ["--url", &url, "--api-key-env", KEY.0, "--settings", SETTINGS];
+        let options = [
+            "--url",
+            &url,
+            "--api-key-env",
+            KEY.0,
+            "--settings",
+            SETTINGS,
+        ];
         let woo = Woo::set_by_cli(world, &options, &[KEY, FAST[0]]);
         let tenant = Tenant::of(world);
-        let taxes = [7, 19].map(|rate| tenant.odoo.id(&format!("account_tax WHERE amount = {rate}")));
-        tenant
-            .odoo
-            .staff("account.tax/write", &json!({"ids": taxes, "vals": {"price_include_override": "tax_included"}}));
-        tenant.create("product.product", &json!({"name": "BOOK", "default_code": "BOOK", "invoice_policy": "order"}));
+        let taxes = [7, 19].map(|rate| {
+            tenant
+                .odoo
+                .id(&format!("account_tax WHERE amount = {rate}"))
+        });
+        tenant.odoo.staff(
+            "account.tax/write",
+            &json!({"ids": taxes, "vals": {"price_include_override": "tax_included"}}),
+        );
+        tenant.create(
+            "product.product",
+            &json!({"name": "BOOK", "default_code": "BOOK", "invoice_policy": "order"}),
+        );
         Self {
             world,
             woo,
@@ -156,13 +209,25 @@ impl<'a> Shop<'a> {
     /// Lets the service write shipments and cancellations to the shop.
     pub fn accept_notifications(&self) {
         let destination = Destination::shop(CHANNEL).expect("it is short");
-        let shop = relay::remote(TENANT, destination, "woocommerce", &format!("http://{}", self.api.address()));
-        relay::set(self.world, &Connection { secret_name: Some(KEY.0.to_owned()), ..shop });
+        let shop = relay::remote(
+            TENANT,
+            destination,
+            "woocommerce",
+            &format!("http://{}", self.api.address()),
+        );
+        relay::set(
+            self.world,
+            &Connection {
+                secret_name: Some(KEY.0.to_owned()),
+                ..shop
+            },
+        );
     }
 
     /// The status of the newest order, which the service may have changed.
     pub fn status(&self) -> Value {
-        self.api.with(|api| api.orders[&self.order["id"].to_string()].0["status"].clone())
+        self.api
+            .with(|api| api.orders[&self.order["id"].to_string()].0["status"].clone())
     }
 
     /// A customer buys this, with shipping for 4.90, and pays by card.
@@ -187,7 +252,10 @@ impl<'a> Shop<'a> {
 
     /// Gives the order these goods, and presses *Recalculate*.
     pub async fn edit(&mut self, goods: &[(Article, i64)]) {
-        self.order["line_items"] = goods.iter().map(|(article, qty)| article.line(*qty)).collect();
+        self.order["line_items"] = goods
+            .iter()
+            .map(|(article, qty)| article.line(*qty))
+            .collect();
         recalculate(&mut self.order);
         self.save().await;
     }
@@ -196,7 +264,9 @@ impl<'a> Shop<'a> {
         self.order["status"] = json!(status);
         match status {
             "processing" => self.order["date_paid_gmt"] = self.order["date_created_gmt"].clone(),
-            "completed" => self.order["date_completed_gmt"] = self.order["date_modified_gmt"].clone(),
+            "completed" => {
+                self.order["date_completed_gmt"] = self.order["date_modified_gmt"].clone()
+            }
             _ => {}
         }
         self.save().await;
@@ -209,20 +279,36 @@ impl<'a> Shop<'a> {
 
     pub async fn refund(&mut self, amount: &str, goods: &[(Article, i64)]) {
         let time = self.next_time();
-        self.refunds.push(add_refund(&mut self.order, self.clock.into(), &time, amount, goods));
+        self.refunds.push(add_refund(
+            &mut self.order,
+            self.clock.into(),
+            &time,
+            amount,
+            goods,
+        ));
         self.save().await;
     }
 
     /// The time on the clock of the service and of Odoo.
     pub fn now(&self) -> Timestamp {
         let now = self.world.rows("SELECT now() AT TIME ZONE 'UTC' AS now");
-        now[0]["now"].as_str().and_then(|now| now.parse().ok()).expect("a time")
+        now[0]["now"]
+            .as_str()
+            .and_then(|now| now.parse().ok())
+            .expect("a time")
     }
 
     /// A time after the order's last change and its parcels: only then is a full refund a return.
     fn next_time(&self) -> Value {
-        let last = self.order["date_modified_gmt"].as_str().and_then(|time| time.parse().ok()).expect("a time");
-        json!((self.now().max(last) + chrono::TimeDelta::seconds(1)).format("%FT%T").to_string())
+        let last = self.order["date_modified_gmt"]
+            .as_str()
+            .and_then(|time| time.parse().ok())
+            .expect("a time");
+        json!(
+            (self.now().max(last) + chrono::TimeDelta::seconds(1))
+                .format("%FT%T")
+                .to_string()
+        )
     }
 
     /// Sends the order as it is.
@@ -237,7 +323,8 @@ impl<'a> Shop<'a> {
     /// Lets the API return an order with these refunds, which are oldest first.
     pub fn store(&self, order: &Value, refunds: &[Value]) {
         let stored = (order.clone(), refunds.iter().rev().cloned().collect());
-        self.api.with(|api| api.orders.insert(order["id"].to_string(), stored));
+        self.api
+            .with(|api| api.orders.insert(order["id"].to_string(), stored));
     }
 
     /// Sends a webhook, and lets the inbox process it.
@@ -249,8 +336,14 @@ impl<'a> Shop<'a> {
     /// Lets the inbox, the relay and the poll work until none has anything left.
     pub async fn run_workers(&self) {
         let progress = || {
-            let open = self.world.rows("SELECT issue_id FROM issues WHERE state = 'open' ORDER BY 1");
-            (self.world.count("outbox"), self.world.rows("SELECT sum(version) FROM orders"), open)
+            let open = self
+                .world
+                .rows("SELECT issue_id FROM issues WHERE state = 'open' ORDER BY 1");
+            (
+                self.world.count("outbox"),
+                self.world.rows("SELECT sum(version) FROM orders"),
+                open,
+            )
         };
         for _ in 0..20 {
             self.tenant.relay.drain(self.world).await;
@@ -270,12 +363,18 @@ impl<'a> Shop<'a> {
     pub async fn settle(&self) {
         self.run_workers().await;
         let attempts = self.world.rows("SELECT detail FROM attempts");
-        assert_eq!(self.world.count("outbox WHERE state IN ('waiting', 'parked')"), 0, "{attempts:?}");
+        assert_eq!(
+            self.world
+                .count("outbox WHERE state IN ('waiting', 'parked')"),
+            0,
+            "{attempts:?}"
+        );
     }
 
     /// The warehouse ships so many pieces of each line.
     pub async fn ship(&self, qty: u32) {
-        self.tenant.validate(self.tenant.odoo.id("stock_picking"), qty, "JD1");
+        self.tenant
+            .validate(self.tenant.odoo.id("stock_picking"), qty, "JD1");
         self.settle().await;
     }
 
@@ -290,29 +389,46 @@ impl<'a> Shop<'a> {
 
     /// The parameters of the order's open issues.
     pub fn issue_details(&self) -> String {
-        self.column("params", "issues WHERE state = 'open' AND").concat()
+        self.column("params", "issues WHERE state = 'open' AND")
+            .concat()
     }
 
     /// Asserts the [sale](Tenant::sale), and the codes of the order's open issues.
     #[track_caller]
     pub fn expect(&self, sale: &str, issues: &[&str]) {
         let open = self.column("code", "issues WHERE state = 'open' AND");
-        assert_eq!((self.tenant.sale().as_str(), open.join(" ")), (sale, issues.join(" ")), "{}", self.issue_details());
+        assert_eq!(
+            (self.tenant.sale().as_str(), open.join(" ")),
+            (sale, issues.join(" ")),
+            "{}",
+            self.issue_details()
+        );
     }
 
     /// Asserts that the order's only open issue has this code and this text.
     #[track_caller]
     pub fn expect_issue(&self, code: &str, text: &str) {
         let details = self.issue_details();
-        assert_eq!(self.column("code", "issues WHERE state = 'open' AND"), [code], "{details}");
+        assert_eq!(
+            self.column("code", "issues WHERE state = 'open' AND"),
+            [code],
+            "{details}"
+        );
         assert!(details.contains(text), "{details}");
     }
 
     /// Asserts that the order agrees with its sale, and has no open issue.
     #[track_caller]
     pub fn expect_agreement(&self) {
-        let check = self.world.rows(&format!("SELECT * FROM order_checks WHERE order_id = '{}'", self.order_id()));
-        assert_eq!((self.issue_details().as_str(), &check[0]["verdict"]), ("", &json!("agrees")), "{check:?}");
+        let check = self.world.rows(&format!(
+            "SELECT * FROM order_checks WHERE order_id = '{}'",
+            self.order_id()
+        ));
+        assert_eq!(
+            (self.issue_details().as_str(), &check[0]["verdict"]),
+            ("", &json!("agrees")),
+            "{check:?}"
+        );
     }
 
     /// Invoices and posts, and returns the documents. The order must agree before and after.
@@ -326,7 +442,14 @@ impl<'a> Shop<'a> {
     }
 
     fn column(&self, column: &str, table: &str) -> Vec<String> {
-        let query = format!("SELECT {column} FROM {table} external_order_id = '{}' ORDER BY 1", self.order["id"]);
-        self.world.rows(&query).iter().map(|row| row[column].as_str().expect("text").to_owned()).collect()
+        let query = format!(
+            "SELECT {column} FROM {table} external_order_id = '{}' ORDER BY 1",
+            self.order["id"]
+        );
+        self.world
+            .rows(&query)
+            .iter()
+            .map(|row| row[column].as_str().expect("text").to_owned())
+            .collect()
     }
 }

@@ -5,47 +5,73 @@ use serde_json::{Value, json};
 use super::tenant::Tenant;
 
 /// SQL for the invoices and credit notes of the newest sale.
-const DOCUMENTS: &str = "account_move WHERE state <> 'cancel' AND invoice_origin = (SELECT max(name) FROM sale_order)";
+const DOCUMENTS: &str =
+    "account_move WHERE state <> 'cancel' AND invoice_origin = (SELECT max(name) FROM sale_order)";
 
 impl Tenant<'_> {
     /// Calls a method of the newest record of a model.
     pub fn press(&self, model: &str, method: &str) {
-        self.odoo.staff(&format!("{model}/{method}"), &json!({"ids": [self.odoo.id(&model.replace('.', "_"))]}));
+        self.odoo.staff(
+            &format!("{model}/{method}"),
+            &json!({"ids": [self.odoo.id(&model.replace('.', "_"))]}),
+        );
     }
 
     pub fn create(&self, model: &str, values: &Value) -> Value {
-        self.odoo.staff(&format!("{model}/create"), &json!({"vals_list": [values]}))[0].take()
+        self.odoo
+            .staff(&format!("{model}/create"), &json!({"vals_list": [values]}))[0]
+            .take()
     }
 
     /// Changes the newest record of a model that meets an SQL condition.
     pub fn change(&self, model: &str, condition: &str, values: &Value) {
-        let id = self.odoo.id(&format!("{} WHERE {condition}", model.replace('.', "_")));
-        self.odoo.staff(&format!("{model}/write"), &json!({"ids": [id], "vals": values}));
+        let id = self
+            .odoo
+            .id(&format!("{} WHERE {condition}", model.replace('.', "_")));
+        self.odoo.staff(
+            &format!("{model}/write"),
+            &json!({"ids": [id], "vals": values}),
+        );
     }
 
     /// Creates goods that are invoiced by `order` or by `delivery`.
     pub fn create_product(&self, code: &str, policy: &str) -> Value {
-        self.create("product.product", &json!({"name": code, "default_code": code, "invoice_policy": policy}))
+        self.create(
+            "product.product",
+            &json!({"name": code, "default_code": code, "invoice_policy": policy}),
+        )
     }
 
     /// Turns on *Lock Confirmed Sales*.
     pub fn lock_sales(&self) {
         let group = |name: &str| {
-            self.odoo.lines("res_id", &format!("ir_model_data WHERE model = 'res.groups' AND name = '{name}'"))
+            self.odoo.lines(
+                "res_id",
+                &format!("ir_model_data WHERE model = 'res.groups' AND name = '{name}'"),
+            )
         };
-        let [users, locks] =
-            ["group_user", "group_auto_done_setting"].map(|name| group(name)[0].parse::<i64>().expect("an id"));
-        self.odoo.staff("res.groups/write", &json!({"ids": [users], "vals": {"implied_ids": [[4, locks]]}}));
+        let [users, locks] = ["group_user", "group_auto_done_setting"]
+            .map(|name| group(name)[0].parse::<i64>().expect("an id"));
+        self.odoo.staff(
+            "res.groups/write",
+            &json!({"ids": [users], "vals": {"implied_ids": [[4, locks]]}}),
+        );
     }
 
     /// Takes *Invoicing* from the service's user.
     pub fn revoke_accounting_right(&self) {
-        let fields =
-            self.odoo.lines("name", "ir_model_fields WHERE model = 'res.users' AND name IN ('group_ids', 'groups_id')");
+        let fields = self.odoo.lines(
+            "name",
+            "ir_model_fields WHERE model = 'res.users' AND name IN ('group_ids', 'groups_id')",
+        );
         let group = self
             .odoo
             .id("res_groups WHERE id IN (SELECT res_id FROM ir_model_data WHERE name = 'group_account_invoice')");
-        self.change("res.users", "login = 'service'", &json!({&fields[0]: [[3, group]]}));
+        self.change(
+            "res.users",
+            "login = 'service'",
+            &json!({&fields[0]: [[3, group]]}),
+        );
     }
 
     /// The newest sale's state and total, and then each quantity that its warehouse has yet to
@@ -59,13 +85,24 @@ impl Tenant<'_> {
         let open = format!(
             "stock_move WHERE state NOT IN ('done', 'cancel') AND picking_id IN (SELECT id FROM stock_picking WHERE sale_id = {id})"
         );
-        [sale, self.odoo.lines("round(product_uom_qty)", &open)].concat().join(" ")
+        [sale, self.odoo.lines("round(product_uom_qty)", &open)]
+            .concat()
+            .join(" ")
     }
 
     /// Drafts the invoice for what the newest sale has *To Invoice*.
     pub fn invoice(&self) {
-        if self.odoo.lines("invoice_status", "sale_order").pop().as_deref() == Some("to invoice") {
-            self.create("sale.advance.payment.inv", &json!({"sale_order_ids": [self.odoo.id("sale_order")]}));
+        if self
+            .odoo
+            .lines("invoice_status", "sale_order")
+            .pop()
+            .as_deref()
+            == Some("to invoice")
+        {
+            self.create(
+                "sale.advance.payment.inv",
+                &json!({"sale_order_ids": [self.odoo.id("sale_order")]}),
+            );
             self.press("sale.advance.payment.inv", "create_invoices");
         }
     }
@@ -73,15 +110,23 @@ impl Tenant<'_> {
     /// Invoices the newest sale, posts its drafts, and returns its [documents](Self::documents).
     pub fn close_books(&self) -> String {
         self.invoice();
-        for id in self.odoo.lines("id", &format!("{DOCUMENTS} AND state = 'draft'")) {
-            self.odoo.staff("account.move/action_post", &json!({"ids": [id.parse::<i64>().expect("an id")]}));
+        for id in self
+            .odoo
+            .lines("id", &format!("{DOCUMENTS} AND state = 'draft'"))
+        {
+            self.odoo.staff(
+                "account.move/action_post",
+                &json!({"ids": [id.parse::<i64>().expect("an id")]}),
+            );
         }
         self.documents()
     }
 
     /// The totals of the newest sale's invoices and, below zero, of its credit notes.
     pub fn documents(&self) -> String {
-        self.odoo.lines("round(amount_total_signed, 2)", DOCUMENTS).join(" ")
+        self.odoo
+            .lines("round(amount_total_signed, 2)", DOCUMENTS)
+            .join(" ")
     }
 
     /// Drafts the reversal of the newest invoice or credit note.

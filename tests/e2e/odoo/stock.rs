@@ -12,8 +12,12 @@ async fn figures(tenant: &Tenant<'_>, warehouses: &[i64]) -> Result<Figures, Fai
     let connection = connection(&tenant.odoo, tenant.odoo.address());
     let mut options: Value = serde_json::from_str(&connection.options).expect("JSON");
     options["warehouses"] = json!(warehouses);
-    let connection = Connection { options: options.to_string(), ..connection };
-    let gateway = Gateways::new(secrets(), std::time::Duration::from_mins(4), true).open(&connection)?;
+    let connection = Connection {
+        options: options.to_string(),
+        ..connection
+    };
+    let gateway =
+        Gateways::new(secrets(), std::time::Duration::from_mins(4), true).open(&connection)?;
     Ok(gateway.stock(&|_| ()).await?.expect("Odoo can be read"))
 }
 

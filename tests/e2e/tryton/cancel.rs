@@ -12,8 +12,21 @@ use support::relay::{operation, outcomes, submit};
 use support::world::{World, on_both_databases};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
-    let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200).json();
-    let text = |name: &str| answer[name].as_str().expect("every response has it").to_owned();
+    let answer = shop
+        .post(
+            &format!("/v1/orders/{order_id}/cancel"),
+            "cancel",
+            &json!({}),
+        )
+        .await
+        .expect(200)
+        .json();
+    let text = |name: &str| {
+        answer[name]
+            .as_str()
+            .expect("every response has it")
+            .to_owned()
+    };
     (text("status"), text("operationId"))
 }
 
@@ -22,7 +35,11 @@ async fn status(shop: &Caller, order_id: &str) -> Value {
 }
 
 fn states(tryton: &Tryton) -> Vec<Value> {
-    tryton.rows("SELECT state FROM sale_sale").into_iter().map(|row| row["state"].clone()).collect()
+    tryton
+        .rows("SELECT state FROM sale_sale")
+        .into_iter()
+        .map(|row| row["state"].clone())
+        .collect()
 }
 
 on_both_databases! {

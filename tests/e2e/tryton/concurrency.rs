@@ -34,32 +34,51 @@ async fn body(world: World) {
     for number in 0..ORDERS {
         create(&shop, &order(&format!("{number:03}"))).await;
     }
-    let own = [("ORDERS_RETRY_BASE", "50ms"), ("ORDERS_RETRY_CAP", "1s"), ("ORDERS_RELAY_INTERVAL", "20ms")];
+    let own = [
+        ("ORDERS_RETRY_BASE", "50ms"),
+        ("ORDERS_RETRY_CAP", "1s"),
+        ("ORDERS_RELAY_INTERVAL", "20ms"),
+    ];
     let settings = process_settings(&tryton, &own);
     let begun = Instant::now();
-    let mut relays =
-        vec![Process::relay(world.database().url(), &settings), Process::relay(world.database().url(), &settings)];
+    let mut relays = vec![
+        Process::relay(world.database().url(), &settings),
+        Process::relay(world.database().url(), &settings),
+    ];
     dies_after(&tryton, ORDERS / 3);
     tryton.resume();
     dies_after(&tryton, 2 * ORDERS / 3);
     // The ERP's limit is that of both together, so one of them may have had all the work. It stops,
     // and the other has to go on.
-    let busy = relays.iter().position(|relay| relay.log().contains(DELIVERED)).expect("somebody has brought the sales");
+    let busy = relays
+        .iter()
+        .position(|relay| relay.log().contains(DELIVERED))
+        .expect("somebody has brought the sales");
     let (status, _) = relays.swap_remove(busy).terminate();
     assert!(status.success(), "{status}");
     tryton.resume();
     until(LIMIT, "every order is confirmed", || {
-        world.rows("SELECT 1 AS one FROM orders WHERE status <> 'confirmed'").is_empty()
+        world
+            .rows("SELECT 1 AS one FROM orders WHERE status <> 'confirmed'")
+            .is_empty()
     });
     println!("{ORDERS} orders, two restarts: {:?}", begun.elapsed());
 
-    let expected: Vec<String> = (0..ORDERS).map(|number| format!("web/{number:03}")).collect();
+    let expected: Vec<String> = (0..ORDERS)
+        .map(|number| format!("web/{number:03}"))
+        .collect();
     assert_eq!(tryton.references(), expected, "each once");
     assert_eq!(tryton.count("sale_line"), ORDERS, "each whole");
     assert_eq!(tryton.count("party_party WHERE code LIKE '%cus_123'"), 1);
-    assert_eq!(world.rows("SELECT DISTINCT status FROM operations"), [json!({"status": "succeeded"})]);
+    assert_eq!(
+        world.rows("SELECT DISTINCT status FROM operations"),
+        [json!({"status": "succeeded"})]
+    );
     let troubled = "outcome IN ('not_delivered', 'unavailable', 'unknown')";
-    assert!(world.count(&format!("attempts WHERE {troubled}")) > 0, "the relays have felt that the ERP died");
+    assert!(
+        world.count(&format!("attempts WHERE {troubled}")) > 0,
+        "the relays have felt that the ERP died"
+    );
     let (status, log) = relays.remove(0).terminate();
     assert!(status.success(), "{status}");
     assert!(log.contains(DELIVERED), "it went on alone:\n{log}");
@@ -67,7 +86,9 @@ async fn body(world: World) {
 
 /// Kills the ERP when it has so many sales.
 fn dies_after(tryton: &Tryton, sales: usize) {
-    until(LIMIT, &format!("the ERP has {sales} sales"), || tryton.count("sale_sale") >= sales);
+    until(LIMIT, &format!("the ERP has {sales} sales"), || {
+        tryton.count("sale_sale") >= sales
+    });
     tryton.kill();
     assert!(tryton.count("sale_sale") < ORDERS, "it died under way");
 }

@@ -23,18 +23,35 @@ fn gateways(tryton: &Tryton) -> Gateways {
 }
 
 fn gateway(tryton: &Tryton, target: Target) -> Box<dyn Gateway> {
-    gateways(tryton).open(&connection(tryton, tryton.address(), target)).expect("it is well configured")
+    gateways(tryton)
+        .open(&connection(tryton, tryton.address(), target))
+        .expect("it is well configured")
 }
 
 fn trial(prefix: &str) -> Trial<'_> {
-    let midnight = |year| NaiveDate::from_ymd_opt(year, 1, 1).and_then(|day| day.and_hms_opt(0, 0, 0)).expect("a date");
-    Trial { kind: "tryton", prefix, sku: "MUG-01", now: midnight(2026), since: midnight(2000) }
+    let midnight = |year| {
+        NaiveDate::from_ymd_opt(year, 1, 1)
+            .and_then(|day| day.and_hms_opt(0, 0, 0))
+            .expect("a date")
+    };
+    Trial {
+        kind: "tryton",
+        prefix,
+        sku: "MUG-01",
+        now: midnight(2026),
+        since: midnight(2000),
+    }
 }
 
 #[actix_web::test]
 async fn a_mapped_sku_is_sold_and_the_sale_has_a_page() {
     let tryton = Tryton::start();
-    check_mappings(&gateways(&tryton), &connection(&tryton, tryton.address(), Target::Draft), &trial("mapped")).await;
+    check_mappings(
+        &gateways(&tryton),
+        &connection(&tryton, tryton.address(), Target::Draft),
+        &trial("mapped"),
+    )
+    .await;
 }
 
 #[actix_web::test]
@@ -43,7 +60,10 @@ async fn gateway_passes_the_conformance_suite() {
     for target in [Target::Draft, Target::Quotation] {
         let prefix = format!("{target:?}");
         let made = check_conformance(&*gateway(&tryton, target), &trial(&prefix)).await;
-        assert_eq!(tryton.count(&format!("sale_sale WHERE web_id LIKE '{prefix}/%'")), made);
+        assert_eq!(
+            tryton.count(&format!("sale_sale WHERE web_id LIKE '{prefix}/%'")),
+            made
+        );
     }
     assert_eq!(
         tryton.rows("SELECT state FROM sale_sale ORDER BY id"),
@@ -61,13 +81,23 @@ async fn gateway_passes_the_conformance_suite() {
 #[actix_web::test]
 async fn concurrent_requests_create_one_sale() {
     let tryton = Tryton::start();
-    let (gateway, order) = (gateway(&tryton, Target::Draft), trial("race").delivery(MessageType::OrderCreated, 1));
+    let (gateway, order) = (
+        gateway(&tryton, Target::Draft),
+        trial("race").delivery(MessageType::OrderCreated, 1),
+    );
     let taken = join_all((0..CONCURRENT_REQUESTS).map(|_| gateway.send(&order))).await;
-    let first = taken.iter().filter(|taken| matches!(taken, Ok(Receipt { before: false, .. }))).count();
+    let first = taken
+        .iter()
+        .filter(|taken| matches!(taken, Ok(Receipt { before: false, .. })))
+        .count();
     assert_eq!((tryton.count("sale_sale"), first), (1, 1), "{taken:?}");
     // A database that was busy too long leaves an unknown outcome, and never a "no".
-    let honest =
-        |taken: &Result<Receipt, Failure>| matches!(taken, Ok(_) | Err(Failure::Unknown(_) | Failure::NotDelivered(_)));
+    let honest = |taken: &Result<Receipt, Failure>| {
+        matches!(
+            taken,
+            Ok(_) | Err(Failure::Unknown(_) | Failure::NotDelivered(_))
+        )
+    };
     assert!(taken.iter().all(honest), "{taken:?}");
     assert!(gateway.send(&order).await.is_ok_and(|taken| taken.before));
 }

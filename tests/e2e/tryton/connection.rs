@@ -9,8 +9,7 @@ use support::process;
 use support::relay::{make_due, operation, outcomes};
 use support::world::{World, on_both_databases};
 
-const PAUSED: &str =
-    "SELECT pause_reason IS NOT NULL AS paused, (SELECT sum(spent) FROM outbox) AS spent FROM connections";
+const PAUSED: &str = "SELECT pause_reason IS NOT NULL AS paused, (SELECT sum(spent) FROM outbox) AS spent FROM connections";
 
 on_both_databases! {
     async fn orders_wait_until_a_wrong_key_is_corrected(world: World) {

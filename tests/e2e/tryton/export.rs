@@ -52,10 +52,19 @@ async fn is_rejected(world: &World, tryton: &Tryton, relay: &ManualRelay, order:
     let (order_id, operation_id) = create(&shop, order).await;
     relay.drain(world).await;
     let rejected = operation(&shop, &operation_id).await;
-    assert_eq!((&rejected["status"], &rejected["error"]), (&json!("failed"), &json!("RefusedByErp")));
+    assert_eq!(
+        (&rejected["status"], &rejected["error"]),
+        (&json!("failed"), &json!("RefusedByErp"))
+    );
     assert_eq!(outcomes(&rejected), ["refused"]);
-    assert_eq!(support::relay::order(&shop, &order_id).await["status"], "rejected");
-    rejected["erp"]["attempts"][0]["detail"].as_str().expect("an attempt says why").to_owned()
+    assert_eq!(
+        support::relay::order(&shop, &order_id).await["status"],
+        "rejected"
+    );
+    rejected["erp"]["attempts"][0]["detail"]
+        .as_str()
+        .expect("an attempt says why")
+        .to_owned()
 }
 
 on_both_databases! {

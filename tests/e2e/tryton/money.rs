@@ -13,7 +13,11 @@ use support::relay::set;
 use support::world::{World, on_both_databases, on_postgres};
 
 /// More time than a busy machine needs for 200 lines.
-const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];
+const SETTINGS: &[(&str, &str)] = &[
+    ("ORDERS_ERP_TIMEOUT", "4m"),
+    ("ORDERS_LEASE", "10m"),
+    ("ORDERS_ERP_SETTLE", "0s"),
+];
 
 /// Name, total and the other fields of each order.
 fn table() -> Vec<(&'static str, &'static str, Value)> {
@@ -22,22 +26,49 @@ fn table() -> Vec<(&'static str, &'static str, Value)> {
         |items: &[Value]| json!({"items": items}),
         |items: &[Value]| json!({"items": items, "pricesIncludeTax": true}),
     );
-    let to =
-        |country: &str| json!({"items": [line("1", "10", 20)], "shippingAddress": {"city": "X", "country": country}});
+    let to = |country: &str| json!({"items": [line("1", "10", 20)], "shippingAddress": {"city": "X", "country": country}});
     let discount = json!({"kind": "discount", "name": "SPRING", "qty": 1, "total": "-5", "taxes": [{"rate": 19}]});
     let gift_card = json!({"kind": "gift_card", "name": "Gift card", "qty": 1, "total": "-10"});
     vec![
-        ("without-tax", "52.60", net(&[line("2", "19.90", 19), line("1", "4.90", 7)])),
-        ("with-tax", "72.96", gross(&[line("3", "19.99", 19), line("1", "12.99", 7)])),
+        (
+            "without-tax",
+            "52.60",
+            net(&[line("2", "19.90", 19), line("1", "4.90", 7)]),
+        ),
+        (
+            "with-tax",
+            "72.96",
+            gross(&[line("3", "19.99", 19), line("1", "12.99", 7)]),
+        ),
         ("austria", "12.00", to("AT")),
         ("france", "12.00", to("FR")),
-        ("discount-and-gift-card", "4.99", gross(&[line("1", "19.99", 19), discount, gift_card])),
+        (
+            "discount-and-gift-card",
+            "4.99",
+            gross(&[line("1", "19.99", 19), discount, gift_card]),
+        ),
         ("half-a-piece", "11.84", net(&[line("0.5", "19.90", 19)])),
-        ("dollars", "23.80", json!({"items": [line("2", "10", 19)], "currency": "USD"})),
+        (
+            "dollars",
+            "23.80",
+            json!({"items": [line("2", "10", 19)], "currency": "USD"}),
+        ),
         ("300-pieces", "297.00", gross(&[line("300", "0.99", 19)])),
-        ("between-two-prices", "0.47", gross(&[line("1", "0.47", 19)])),
-        ("tax-rounded-once", "6.91", net(&vec![line("1", "0.83", 19); 7])),
-        ("200-lines", "398.00", gross(&vec![line("1", "1.99", 19); 200])),
+        (
+            "between-two-prices",
+            "0.47",
+            gross(&[line("1", "0.47", 19)]),
+        ),
+        (
+            "tax-rounded-once",
+            "6.91",
+            net(&vec![line("1", "0.83", 19); 7]),
+        ),
+        (
+            "200-lines",
+            "398.00",
+            gross(&vec![line("1", "1.99", 19); 200]),
+        ),
     ]
 }
 
@@ -48,9 +79,16 @@ fn post(tryton: &Tryton) -> [Decimal; 2] {
     tryton.until(drafts, 1);
     let id = tryton.rows(&format!("SELECT min(id) AS id FROM {drafts}"))[0]["id"].clone();
     let day = json!({"__class__": "date", "year": 2026, "month": 3, "day": 2});
-    tryton.staff(&format!("PUT account.invoice/{id}?f=id"), &json!({"invoice_date": day}));
-    let posted = tryton.staff(&format!("POST account.invoice/{id}/post?f=total_amount&f=tax_amount"), &json!({}));
-    ["total_amount", "tax_amount"].map(|field| decimal(posted[field]["decimal"].as_str().expect("an amount")))
+    tryton.staff(
+        &format!("PUT account.invoice/{id}?f=id"),
+        &json!({"invoice_date": day}),
+    );
+    let posted = tryton.staff(
+        &format!("POST account.invoice/{id}/post?f=total_amount&f=tax_amount"),
+        &json!({}),
+    );
+    ["total_amount", "tax_amount"]
+        .map(|field| decimal(posted[field]["decimal"].as_str().expect("an amount")))
 }
 
 fn decimal(text: &str) -> Decimal {

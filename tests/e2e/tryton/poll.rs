@@ -19,13 +19,25 @@ async fn poll(world: &World, tryton: &Tryton) -> Vec<Value> {
     assert_eq!(column(world, "poll_fault", "connections"), [Value::Null]);
     let brief = |document: &Value| {
         let one: Value = serde_json::from_str(document.as_str().expect("text")).expect("JSON");
-        json!([one["externalShipmentId"], one["carrier"], one["trackingNumber"], one["items"]])
+        json!([
+            one["externalShipmentId"],
+            one["carrier"],
+            one["trackingNumber"],
+            one["items"]
+        ])
     };
-    column(world, "document", "shipments").iter().map(brief).collect()
+    column(world, "document", "shipments")
+        .iter()
+        .map(brief)
+        .collect()
 }
 
 fn column(world: &World, name: &str, table: &str) -> Vec<Value> {
-    world.rows(&format!("SELECT {name} FROM {table} ORDER BY created_at")).iter().map(|row| row[name].clone()).collect()
+    world
+        .rows(&format!("SELECT {name} FROM {table} ORDER BY created_at"))
+        .iter()
+        .map(|row| row[name].clone())
+        .collect()
 }
 
 on_both_databases! {

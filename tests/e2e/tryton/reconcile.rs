@@ -11,8 +11,19 @@ use support::world::{TENANT, World, on_both_databases};
 /// Runs the program; returns its exit code, and the difference and the reference of each line, or
 /// the whole summary.
 fn reconcile(world: &World, tryton: &Tryton, more: &[&str]) -> (i32, Vec<String>) {
-    let arguments = ["erp", "reconcile", "--tenant", TENANT, "--since", "2020-01-01"];
-    let output = process::run(world.database().url(), &[&arguments, more].concat(), &process_settings(tryton, &[]));
+    let arguments = [
+        "erp",
+        "reconcile",
+        "--tenant",
+        TENANT,
+        "--since",
+        "2020-01-01",
+    ];
+    let output = process::run(
+        world.database().url(),
+        &[&arguments, more].concat(),
+        &process_settings(tryton, &[]),
+    );
     let said = String::from_utf8(output.stdout).expect("it prints text");
     let short = |line: &str| match line.strip_prefix("summary\t") {
         Some(summary) => summary.replace('\t', " "),

@@ -21,7 +21,8 @@ use support::raw::RawConnection;
 use support::wait::until;
 
 const SERVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/tryton/serve.py");
-const MISSING: &str = "the ERP of the tests is not set up; `make test-erp` does that, and runs them";
+const MISSING: &str =
+    "the ERP of the tests is not set up; `make test-erp` does that, and runs them";
 /// A start takes two seconds on an idle machine; this is a limit for one that hangs.
 const START_LIMIT: Duration = Duration::from_mins(1);
 /// How long anything else may take that the ERP does.
@@ -41,13 +42,25 @@ impl Tryton {
     pub fn start() -> Self {
         let pristine = pristine();
         assert!(pristine.join("stamp").is_file(), "{MISSING}");
-        let home = tempfile::Builder::new().prefix("orders-tryton-").tempdir().expect("a directory for the ERP");
-        fs::copy(pristine.join("erp.sqlite"), home.path().join("erp.sqlite")).expect("the database can be copied");
-        let configuration = format!("[database]\nuri = sqlite://\npath = {}\nlist = False\n", home.path().display());
+        let home = tempfile::Builder::new()
+            .prefix("orders-tryton-")
+            .tempdir()
+            .expect("a directory for the ERP");
+        fs::copy(pristine.join("erp.sqlite"), home.path().join("erp.sqlite"))
+            .expect("the database can be copied");
+        let configuration = format!(
+            "[database]\nuri = sqlite://\npath = {}\nlist = False\n",
+            home.path().display()
+        );
         fs::write(home.path().join("trytond.conf"), configuration).expect("the directory is ours");
         let key = fs::read_to_string(pristine.join("key.json")).expect("the script wrote it");
         let key = serde_json::from_str(&key).expect("the script wrote JSON");
-        let tryton = Self { home, port: free_port(), key, server: RefCell::default() };
+        let tryton = Self {
+            home,
+            port: free_port(),
+            key,
+            server: RefCell::default(),
+        };
         tryton.resume();
         tryton
     }
@@ -62,7 +75,11 @@ impl Tryton {
     /// Starts it again, at the same address and on what its database holds. Returns when it
     /// answers.
     pub fn resume(&self) {
-        let log = File::options().create(true).append(true).open(self.log()).expect("the directory is ours");
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.log())
+            .expect("the directory is ours");
         let server = Command::new(pristine().join("venv/bin/python"))
             .arg(SERVE)
             .arg(self.port.to_string())
@@ -76,8 +93,14 @@ impl Tryton {
             .unwrap_or_else(|error| panic!("{MISSING}: {error}"));
         let before = self.server.replace(Some(server));
         assert!(before.is_none(), "it runs already");
-        until(START_LIMIT, "the ERP is ready or has ended", || self.has_ended() || self.is_ready());
-        assert!(!self.has_ended(), "the ERP ended at its start:\n{}", self.said());
+        until(START_LIMIT, "the ERP is ready or has ended", || {
+            self.has_ended() || self.is_ready()
+        });
+        assert!(
+            !self.has_ended(),
+            "the ERP ended at its start:\n{}",
+            self.said()
+        );
     }
 
     /// Where it listens.
@@ -92,7 +115,10 @@ impl Tryton {
 
     /// The id of the web shop whose sales the orders become.
     pub fn web_shop(&self) -> u32 {
-        self.key["web_shop"].as_u64().and_then(|id| id.try_into().ok()).expect("the id is a number")
+        self.key["web_shop"]
+            .as_u64()
+            .and_then(|id| id.try_into().ok())
+            .expect("the id is a number")
     }
 
     /// The rows of a query on its database, each an object with the columns as its fields.
@@ -104,8 +130,12 @@ impl Tryton {
     /// warnings are accepted.
     pub fn staff(&self, request: &str, body: &Value) -> Value {
         let (method, path) = request.split_once(' ').expect("a method and a path");
-        let context = URL_SAFE.encode(json!({"company": self.key["company"], "_skip_warnings": true}).to_string());
-        let (key, body) = (self.key["staff"].as_str().expect("the key is text"), body.to_string());
+        let context = URL_SAFE
+            .encode(json!({"company": self.key["company"], "_skip_warnings": true}).to_string());
+        let (key, body) = (
+            self.key["staff"].as_str().expect("the key is text"),
+            body.to_string(),
+        );
         let mut connection = RawConnection::open(self.address());
         let question = format!(
             "{method} /erp/rest/model/{path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n\
@@ -115,7 +145,12 @@ impl Tryton {
         );
         connection.send(question.as_bytes());
         let answer = connection.response();
-        assert_eq!(answer.status, Some(200), "{request}: {}", String::from_utf8_lossy(&answer.body));
+        assert_eq!(
+            answer.status,
+            Some(200),
+            "{request}: {}",
+            String::from_utf8_lossy(&answer.body)
+        );
         serde_json::from_slice(&answer.body).expect("the ERP answers in JSON")
     }
 
@@ -126,9 +161,15 @@ impl Tryton {
         let shipment = format!("stock.shipment.out/{id}");
         self.staff(&format!("POST {shipment}/draft"), &json!({}));
         for one in moves {
-            self.staff(&format!("PUT stock.move/{}", one["id"]), &json!({"quantity": qty}));
+            self.staff(
+                &format!("PUT stock.move/{}", one["id"]),
+                &json!({"quantity": qty}),
+            );
         }
-        self.staff(&format!("PUT {shipment}"), &json!({"carrier": 1, "shipping_reference": tracking_number}));
+        self.staff(
+            &format!("PUT {shipment}"),
+            &json!({"carrier": 1, "shipping_reference": tracking_number}),
+        );
         for button in ["wait", "assign_force", "pick", "pack", "do"] {
             self.staff(&format!("POST {shipment}/{button}"), &json!({}));
         }
@@ -138,7 +179,11 @@ impl Tryton {
     /// The staff cancel a sale. Of a confirmed one they cancel the shipment, and ignore its moves
     /// as "Handle Shipment Exception" does.
     pub fn cancel(&self, reference: &str) {
-        let sale = self.rows(&format!("SELECT id, state FROM sale_sale WHERE web_id = '{reference}'")).remove(0);
+        let sale = self
+            .rows(&format!(
+                "SELECT id, state FROM sale_sale WHERE web_id = '{reference}'"
+            ))
+            .remove(0);
         let is_confirmed = sale["state"] != "draft" && sale["state"] != "quotation";
         if is_confirmed {
             let (id, moves) = self.open_shipment(reference);
@@ -151,7 +196,10 @@ impl Tryton {
             }
         }
         let button = if is_confirmed { "process" } else { "cancel" };
-        self.staff(&format!("POST sale.sale/{}/{button}", sale["id"]), &json!({}));
+        self.staff(
+            &format!("POST sale.sale/{}/{button}", sale["id"]),
+            &json!({}),
+        );
     }
 
     /// Waits for the shipment that Tryton plans for a sale; returns its id and its moves.
@@ -161,57 +209,87 @@ impl Tryton {
              JOIN stock_shipment_out o ON m.shipment = 'stock.shipment.out,' || o.id WHERE s.web_id = '{reference}' AND o.state = 'waiting'"
         );
         self.until(&open, 1);
-        let moves = self.rows(&format!("SELECT m.id AS id, l.id AS line, o.id AS shipment FROM {open}"));
-        (moves[0]["shipment"].as_u64().expect("an id is a number"), moves)
+        let moves = self.rows(&format!(
+            "SELECT m.id AS id, l.id AS line, o.id AS shipment FROM {open}"
+        ));
+        (
+            moves[0]["shipment"].as_u64().expect("an id is a number"),
+            moves,
+        )
     }
 
     /// How many rows a table, or a table and a condition, has.
     pub fn count(&self, what: &str) -> usize {
         let rows = self.rows(&format!("SELECT count(*) AS found FROM {what}"));
-        rows[0]["found"].as_u64().and_then(|count| count.try_into().ok()).expect("count(*) is an integer")
+        rows[0]["found"]
+            .as_u64()
+            .and_then(|count| count.try_into().ok())
+            .expect("count(*) is an integer")
     }
 
     /// The references of its sales, each as often as there is a sale of it.
     pub fn references(&self) -> Vec<String> {
         let rows = self.rows("SELECT web_id FROM sale_sale ORDER BY web_id");
-        rows.iter().map(|row| row["web_id"].as_str().expect("every sale is of the web shop").to_owned()).collect()
+        rows.iter()
+            .map(|row| {
+                row["web_id"]
+                    .as_str()
+                    .expect("every sale is of the web shop")
+                    .to_owned()
+            })
+            .collect()
     }
 
     /// Runs statements past it, to set a scene or to break something.
     pub fn execute(&self, statements: &str) {
-        self.open().batch_execute(statements).unwrap_or_else(|error| panic!("{statements}: {error}"));
+        self.open()
+            .batch_execute(statements)
+            .unwrap_or_else(|error| panic!("{statements}: {error}"));
     }
 
     /// Takes the lock that every write needs, until the value that this returns is gone.
     pub fn lock(&self) -> Lock {
         let mut connection = self.open();
-        connection.batch_execute("BEGIN IMMEDIATE").expect("the lock comes free");
-        Lock { _connection: connection }
+        connection
+            .batch_execute("BEGIN IMMEDIATE")
+            .expect("the lock comes free");
+        Lock {
+            _connection: connection,
+        }
     }
 
     /// Waits until a transaction of its own holds that lock.
     pub fn until_it_writes(&self) {
         let mut connection = self.open();
         until(LIMIT, "the ERP writes", || {
-            connection.batch_execute("PRAGMA busy_timeout = 0; BEGIN IMMEDIATE; ROLLBACK").is_err()
+            connection
+                .batch_execute("PRAGMA busy_timeout = 0; BEGIN IMMEDIATE; ROLLBACK")
+                .is_err()
         });
     }
 
     /// Waits until a table, or a table and a condition, has so many rows.
     pub fn until(&self, what: &str, count: usize) {
-        until(LIMIT, &format!("the ERP has {count} of {what}"), || self.count(what) >= count);
+        until(LIMIT, &format!("the ERP has {count} of {what}"), || {
+            self.count(what) >= count
+        });
     }
 
     fn open(&self) -> SqliteConnection {
         let file = self.home.path().join("erp.sqlite");
-        let mut connection = SqliteConnection::establish(&file.to_string_lossy()).expect("the file opens");
-        connection.batch_execute("PRAGMA busy_timeout = 20000").expect("SQLite knows this setting");
+        let mut connection =
+            SqliteConnection::establish(&file.to_string_lossy()).expect("the file opens");
+        connection
+            .batch_execute("PRAGMA busy_timeout = 20000")
+            .expect("SQLite knows this setting");
         connection
     }
 
     fn has_ended(&self) -> bool {
         let mut server = self.server.borrow_mut();
-        server.as_mut().is_none_or(|server| server.try_wait().expect("the process is ours").is_some())
+        server
+            .as_mut()
+            .is_none_or(|server| server.try_wait().expect("the process is ours").is_some())
     }
 
     fn is_ready(&self) -> bool {

@@ -11,11 +11,26 @@ use super::server::Tryton;
 use super::tenant::{config, connection, create, order, relay, shop};
 use support::world::{World, on_postgres};
 
-async fn figures(world: &World, tryton: &Tryton, warehouses: &[&Value]) -> Result<Figures, Failure> {
+async fn figures(
+    world: &World,
+    tryton: &Tryton,
+    warehouses: &[&Value],
+) -> Result<Figures, Failure> {
     let options = json!({"webShop": tryton.web_shop(), "warehouses": warehouses}).to_string();
-    let connection = Connection { options, ..connection(tryton, tryton.address(), Target::Confirmed) };
-    let gateways = Gateways::new(config(world, tryton.bearer(), &[]).secrets, Duration::from_mins(2), true);
-    Ok(gateways.open(&connection)?.stock(&|_| ()).await?.expect("Tryton can be read"))
+    let connection = Connection {
+        options,
+        ..connection(tryton, tryton.address(), Target::Confirmed)
+    };
+    let gateways = Gateways::new(
+        config(world, tryton.bearer(), &[]).secrets,
+        Duration::from_mins(2),
+        true,
+    );
+    Ok(gateways
+        .open(&connection)?
+        .stock(&|_| ())
+        .await?
+        .expect("Tryton can be read"))
 }
 
 on_postgres! {

@@ -16,14 +16,21 @@ use support::world::{TENANT, World};
 pub const KEY: &str = "ORDERS_SECRET_TRYTON";
 
 /// A sale takes its time on a busy machine, and the ERP is meant to be the slow one.
-pub const LONG_TIMEOUT: [(&str, &str); 2] = [("ORDERS_ERP_TIMEOUT", "25s"), ("ORDERS_LEASE", "60s")];
+pub const LONG_TIMEOUT: [(&str, &str); 2] =
+    [("ORDERS_ERP_TIMEOUT", "25s"), ("ORDERS_LEASE", "60s")];
 
 /// A shop that may do everything, of a tenant whose ERP is this Tryton at this address.
 pub fn shop_at(world: &World, tryton: &Tryton, address: SocketAddr, target: Target) -> Caller {
     let shop = world.caller(
         TENANT,
         "shop",
-        &["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage"],
+        &[
+            "orders:write",
+            "orders:read",
+            "payments:write",
+            "operations:read",
+            "operations:manage",
+        ],
     );
     set(world, &connection(tryton, address, target));
     shop
@@ -63,12 +70,23 @@ pub fn relay_with_key(world: &World, key: &str, settings: &[(&str, &str)]) -> Ma
 pub fn config(world: &World, key: &str, settings: &[(&str, &str)]) -> Config {
     let settings: Vec<(&str, &str)> = LONG_TIMEOUT.iter().chain(settings).copied().collect();
     let secrets = Secrets::from_iter([(KEY.to_owned(), key.to_owned())]);
-    Config { secrets, ..relay_config(world.database(), &settings) }
+    Config {
+        secrets,
+        ..relay_config(world.database(), &settings)
+    }
 }
 
 /// The settings of a relay that is a process, or of the command line.
-pub fn process_settings<'a>(tryton: &'a Tryton, own: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
-    FAST.iter().chain(&LONG_TIMEOUT).chain(&[(KEY, tryton.bearer())]).chain(own).copied().collect()
+pub fn process_settings<'a>(
+    tryton: &'a Tryton,
+    own: &[(&'a str, &'a str)],
+) -> Vec<(&'a str, &'a str)> {
+    FAST.iter()
+        .chain(&LONG_TIMEOUT)
+        .chain(&[(KEY, tryton.bearer())])
+        .chain(own)
+        .copied()
+        .collect()
 }
 
 /// An order of one line of one customer.
@@ -82,8 +100,20 @@ pub fn order(external: &str) -> Value {
 
 /// Sends an order; returns its id and its operation's.
 pub async fn create(shop: &Caller, order: &Value) -> (String, String) {
-    let key = order["externalOrderId"].as_str().expect("the orders of these tests have a name").to_owned();
-    let answer = shop.post("/v1/orders", &key, order).await.expect(201).json();
-    let text = |name: &str| answer[name].as_str().expect("every response has it").to_owned();
+    let key = order["externalOrderId"]
+        .as_str()
+        .expect("the orders of these tests have a name")
+        .to_owned();
+    let answer = shop
+        .post("/v1/orders", &key, order)
+        .await
+        .expect(201)
+        .json();
+    let text = |name: &str| {
+        answer[name]
+            .as_str()
+            .expect("every response has it")
+            .to_owned()
+    };
     (text("orderId"), text("operationId"))
 }

@@ -25,16 +25,25 @@ const STOP_AT_THE_LINES: &str = "CREATE VIEW endless AS \
 const GO_ON: &str = "DROP TRIGGER stop_here; DROP VIEW endless";
 
 /// The order is a sale, one, whole and confirmed, and everybody knows it.
-async fn is_sold_once(bench: (&World, &Tryton, &ManualRelay, &Caller), order_id: &str, operation_id: &str) {
+async fn is_sold_once(
+    bench: (&World, &Tryton, &ManualRelay, &Caller),
+    order_id: &str,
+    operation_id: &str,
+) {
     let (world, tryton, relay, shop) = bench;
     relay.drain(world).await;
     let done = operation(shop, operation_id).await;
     assert_eq!(done["status"], "succeeded", "{done}");
-    let reference = done["erp"]["reference"].as_str().expect("an export has a reference");
+    let reference = done["erp"]["reference"]
+        .as_str()
+        .expect("an export has a reference");
     let number = support::relay::order(shop, order_id).await["erpReference"].clone();
     let lines = "(SELECT count(*) FROM sale_line WHERE sale = sale_sale.id) AS lines";
     let sales = format!("sale_sale WHERE web_id = '{reference}'");
-    assert_eq!(tryton.rows(&format!("SELECT number, {lines} FROM {sales}")), [json!({"number": number, "lines": 1})]);
+    assert_eq!(
+        tryton.rows(&format!("SELECT number, {lines} FROM {sales}")),
+        [json!({"number": number, "lines": 1})]
+    );
     // What is confirmed is processed by Tryton in its own time.
     tryton.until(&format!("{sales} AND state = 'processing'"), 1);
     assert_eq!(tryton.count("party_party WHERE code LIKE '%cus_123'"), 1);

@@ -27,20 +27,58 @@ const ON_THIS_MACHINE: (&str, &str) = ("ORDERS_ERP_ALLOW_PRIVATE", "on");
 /// Connects the tenant to the ERP, which is reached at `erp`, and starts the service. Returns it
 /// with the API key of the shop.
 pub fn serve(database: &Database, tryton: &Tryton, erp: SocketAddr) -> (Process, String) {
-    let settings = [(ERP_KEY, tryton.bearer()), SHOP_SECRET, ON_THIS_MACHINE, ("ORDERS_RELAY", "on")];
+    let settings = [
+        (ERP_KEY, tryton.bearer()),
+        SHOP_SECRET,
+        ON_THIS_MACHINE,
+        ("ORDERS_RELAY", "on"),
+    ];
     let key = new_key(database, "shop", "orders:write");
     let (url, web_shop) = (format!("http://{erp}/erp"), tryton.web_shop().to_string());
-    let connection = ["--kind", "tryton", "--url", &url, "--secret-env", ERP_KEY, "--web-shop", &web_shop];
-    run(database, &["erp", "set", "--tenant", TENANT], &connection, &settings);
-    run(database, &["mail", "set", "--tenant", TENANT], &["--kind", "sandbox"], &[]);
+    let connection = [
+        "--kind",
+        "tryton",
+        "--url",
+        &url,
+        "--secret-env",
+        ERP_KEY,
+        "--web-shop",
+        &web_shop,
+    ];
+    run(
+        database,
+        &["erp", "set", "--tenant", TENANT],
+        &connection,
+        &settings,
+    );
+    run(
+        database,
+        &["mail", "set", "--tenant", TENANT],
+        &["--kind", "sandbox"],
+        &[],
+    );
     (Process::serve(database.url(), &settings), key)
 }
 
 /// Has the shop, which is reached at `shop`, told of shipments and cancels.
 pub fn tell(database: &Database, shop: SocketAddr) {
     let url = format!("http://{shop}/order-service");
-    let connection = ["--channel", "shop", "--kind", "webhook", "--url", &url, "--secret-env", SHOP_SECRET.0];
-    run(database, &["shop", "tell", "--tenant", TENANT], &connection, &[SHOP_SECRET, ON_THIS_MACHINE]);
+    let connection = [
+        "--channel",
+        "shop",
+        "--kind",
+        "webhook",
+        "--url",
+        &url,
+        "--secret-env",
+        SHOP_SECRET.0,
+    ];
+    run(
+        database,
+        &["shop", "tell", "--tenant", TENANT],
+        &connection,
+        &[SHOP_SECRET, ON_THIS_MACHINE],
+    );
 }
 
 /// Has the service ask the ERP now what has changed, and not at its time.
@@ -50,14 +88,26 @@ pub fn poll_now(database: &Database) {
 
 /// Makes an API key for a client of the tenant.
 pub fn new_key(database: &Database, client: &str, scopes: &str) -> String {
-    run(database, &["key", "add", "--tenant", TENANT], &["--client", client, "--scopes", scopes], &[])
+    run(
+        database,
+        &["key", "add", "--tenant", TENANT],
+        &["--client", client, "--scopes", scopes],
+        &[],
+    )
 }
 
 /// What the program prints when it does this task.
 fn run(database: &Database, task: &[&str], options: &[&str], settings: &[(&str, &str)]) -> String {
     let done = process::run(database.url(), &[task, options].concat(), settings);
-    assert!(done.status.success(), "{task:?}: {}", String::from_utf8_lossy(&done.stderr));
-    String::from_utf8(done.stdout).expect("it prints text").trim().to_owned()
+    assert!(
+        done.status.success(),
+        "{task:?}: {}",
+        String::from_utf8_lossy(&done.stderr)
+    );
+    String::from_utf8(done.stdout)
+        .expect("it prints text")
+        .trim()
+        .to_owned()
 }
 
 /// A shop. It closes with this value, or with the process that opened it.
@@ -88,14 +138,24 @@ impl Shop {
         let mut said = String::new();
         while !said.contains("open at") {
             let more = output.read_line(&mut said).expect("it prints text");
-            assert!(more > 0, "the shop did not open; `make test-shop` sets it up, and runs the tests:\n{said}");
+            assert!(
+                more > 0,
+                "the shop did not open; `make test-shop` sets it up, and runs the tests:\n{said}"
+            );
         }
-        Self { process, url: format!("http://127.0.0.1:{port}"), _output: output }
+        Self {
+            process,
+            url: format!("http://127.0.0.1:{port}"),
+            _output: output,
+        }
     }
 
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
-        self.url.trim_start_matches("http://").parse().expect("it has no name")
+        self.url
+            .trim_start_matches("http://")
+            .parse()
+            .expect("it has no name")
     }
 
     /// What the visitor is shown of an order: its state and its parcels.
@@ -106,8 +166,10 @@ impl Shop {
         let body = json!({ "query": query }).to_string();
         let head = "POST /shop-api HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nConnection: close";
         let mut connection = RawConnection::open(self.address());
-        connection.send(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes());
-        let mut answer: Value = serde_json::from_slice(&connection.response().body).expect("the shop answers in JSON");
+        connection
+            .send(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes());
+        let mut answer: Value =
+            serde_json::from_slice(&connection.response().body).expect("the shop answers in JSON");
         answer["data"]["orderByCode"].take()
     }
 
@@ -123,7 +185,10 @@ impl Shop {
         let said = String::from_utf8(bought.stdout).expect("it prints text");
         let words: Vec<&str> = said.split_whitespace().collect();
         let [number, total, "EUR"] = words[..] else {
-            panic!("the visitor could not buy: {said}{}", String::from_utf8_lossy(&bought.stderr));
+            panic!(
+                "the visitor could not buy: {said}{}",
+                String::from_utf8_lossy(&bought.stderr)
+            );
         };
         json!({"number": number, "total": total})
     }
@@ -140,6 +205,10 @@ impl Drop for Shop {
 /// Node.js with a script that stands beside this file.
 fn node(script: &str) -> Command {
     let mut node = Command::new("node");
-    node.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/vendure").join(script));
+    node.arg(
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/e2e/vendure")
+            .join(script),
+    );
     node
 }

@@ -14,7 +14,9 @@ use support::world::{CLIENT, TENANT, World, on_either_database};
 
 /// Gives every API key of the usual client these scopes, as an operator does who changes a right.
 async fn grant(world: &World, scopes: &str) {
-    world.database().execute(&format!("UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CLIENT}'"));
+    world.database().execute(&format!(
+        "UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CLIENT}'"
+    ));
     caches_expire().await;
 }
 
@@ -22,9 +24,14 @@ async fn grant(world: &World, scopes: &str) {
 pub fn revoke(database: &Database, caller: &Caller) {
     use sha2::{Digest, Sha256};
     let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
-    let hash = hex::encode(Sha256::digest(caller.api_key().expect("the client has a key")));
+    let hash = hex::encode(Sha256::digest(
+        caller.api_key().expect("the client has a key"),
+    ));
     let keys = api_key::list(&mut db).expect("the keys can be listed");
-    let key = keys.iter().find(|key| hash.starts_with(&key.key_id)).expect("the key is one of them");
+    let key = keys
+        .iter()
+        .find(|key| hash.starts_with(&key.key_id))
+        .expect("the key is one of them");
     api_key::revoke(&mut db, &key.key_id).expect("a valid key can be revoked");
 }
 

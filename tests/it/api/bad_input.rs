@@ -34,7 +34,11 @@ async fn leaves_the_key_free(world: &World, shop: &Caller, key: &str) {
     let before = Tally::of(world.database());
     let made = shop.post("/v1/orders", key, &smallest()).await.expect(201);
     assert_eq!(made.header("idempotent-replayed"), Some("false"), "{key}");
-    assert_eq!(Tally::of(world.database()), before + Tally::orders(1), "{key}");
+    assert_eq!(
+        Tally::of(world.database()),
+        before + Tally::orders(1),
+        "{key}"
+    );
 }
 
 /// Bodies that are not one JSON value of ours, by name.
@@ -56,23 +60,48 @@ fn malformed_bodies() -> Vec<(&'static str, Vec<u8>)> {
         ("trailing-value", text(&format!("{good} {{}}"))),
         ("trailing-bytes", text(&format!("{good}\0\0\0"))),
         ("trailing-comma", text(&good.replace('}', ",}"))),
-        ("byte-order-mark", [b"\xef\xbb\xbf".as_slice(), good.as_bytes()].concat()),
-        ("utf-16", good.encode_utf16().flat_map(u16::to_le_bytes).collect()),
-        ("latin-1", b"{\"customerId\":\"\xe9\",\"currency\":\"EUR\",\"items\":[{\"sku\":\"A\",\"qty\":1}]}".to_vec()),
-        ("duplicate-member", text(&good.replacen('{', r#"{"currency":"CZK","#, 1))),
-        ("duplicate-nested", text(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1,"qty":2}]}"#)),
-        ("duplicate-escaped", text(&good.replacen('{', r#"{"\u0063urrency":"CZK","#, 1))),
+        (
+            "byte-order-mark",
+            [b"\xef\xbb\xbf".as_slice(), good.as_bytes()].concat(),
+        ),
+        (
+            "utf-16",
+            good.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        ),
+        (
+            "latin-1",
+            b"{\"customerId\":\"\xe9\",\"currency\":\"EUR\",\"items\":[{\"sku\":\"A\",\"qty\":1}]}"
+                .to_vec(),
+        ),
+        (
+            "duplicate-member",
+            text(&good.replacen('{', r#"{"currency":"CZK","#, 1)),
+        ),
+        (
+            "duplicate-nested",
+            text(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1,"qty":2}]}"#),
+        ),
+        (
+            "duplicate-escaped",
+            text(&good.replacen('{', r#"{"\u0063urrency":"CZK","#, 1)),
+        ),
         ("nan", text(&good.replace('2', "NaN"))),
         ("infinity", text(&good.replace('2', "-Infinity"))),
         ("hexadecimal", text(&good.replace('2', "0x2"))),
         ("lone-surrogate", text(&good.replace("ABC", r"\ud800"))),
-        ("surrogates-swapped", text(&good.replace("ABC", r"\ude00\ud83d"))),
+        (
+            "surrogates-swapped",
+            text(&good.replace("ABC", r"\ude00\ud83d")),
+        ),
         ("zero-character", text(&good.replace("ABC", r"A\u0000C"))),
         ("control-character", text(&good.replace("ABC", "A\u{1}C"))),
         ("single-quotes", text(&good.replace('"', "'"))),
         ("comment", text(&format!("/* an order */ {good}"))),
         ("ten-thousand-levels", text(&nested("[", "]", 10_000))),
-        ("ten-thousand-objects", text(&nested("{\"a\":", "}", 10_000).replace(":}", ":1}"))),
+        (
+            "ten-thousand-objects",
+            text(&nested("{\"a\":", "}", 10_000).replace(":}", ":1}")),
+        ),
         ("open-brackets", text(&"[".repeat(500_000))),
     ]
 }

@@ -27,7 +27,9 @@ fn stored(path: &str) -> String {
 
 /// Every operation in the spec: its upper-case method, its path and its definition.
 pub fn operations(document: &Value) -> Vec<(String, &str, &Value)> {
-    let paths = document["paths"].as_object().expect("the document has paths");
+    let paths = document["paths"]
+        .as_object()
+        .expect("the document has paths");
     let mut operations = Vec::new();
     for (path, item) in paths {
         for (method, operation) in item.as_object().expect("a path has methods") {
@@ -42,7 +44,9 @@ pub fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     match value["$ref"].as_str() {
         Some(reference) => {
             let pointer = reference.trim_start_matches('#');
-            document.pointer(pointer).unwrap_or_else(|| panic!("{reference} leads nowhere"))
+            document
+                .pointer(pointer)
+                .unwrap_or_else(|| panic!("{reference} leads nowhere"))
         }
         None => value,
     }
@@ -50,8 +54,15 @@ pub fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
 
 /// The `example` and the `examples` of a media type, a parameter or a header.
 fn examples_of<'a>(document: &'a Value, described: &'a Value) -> Vec<&'a Value> {
-    let named = described["examples"].as_object().into_iter().flat_map(|named| named.values());
-    described.get("example").into_iter().chain(named.map(|example| &resolved(document, example)["value"])).collect()
+    let named = described["examples"]
+        .as_object()
+        .into_iter()
+        .flat_map(|named| named.values());
+    described
+        .get("example")
+        .into_iter()
+        .chain(named.map(|example| &resolved(document, example)["value"]))
+        .collect()
 }
 
 /// The operation of a command.
@@ -70,7 +81,8 @@ pub fn closed(document: &Value) -> Value {
                     values.push(Value::Null);
                     fields.insert("enum".to_owned(), values.into());
                 }
-                if fields.contains_key("properties") && !fields.contains_key("additionalProperties") {
+                if fields.contains_key("properties") && !fields.contains_key("additionalProperties")
+                {
                     fields.insert("additionalProperties".to_owned(), Value::Bool(false));
                 }
             }
@@ -100,5 +112,8 @@ pub fn validator(document: &Value, schema: &Value) -> Validator {
 
 /// The validation errors of `value`.
 pub fn faults_by(validator: &Validator, value: &Value) -> Vec<String> {
-    validator.iter_errors(value).map(|error| format!("{}: {error}", error.instance_path())).collect()
+    validator
+        .iter_errors(value)
+        .map(|error| format!("{}: {error}", error.instance_path()))
+        .collect()
 }

@@ -14,7 +14,9 @@ use futures_util::future::join_all;
 use order_service::problem::{Code, Storage};
 
 use crate::commands::every_command::recipes::{Call, RECIPES};
-use crate::commands::every_command::{Names, client, is_replay_of, request, take_steps, with_bad_body};
+use crate::commands::every_command::{
+    Names, client, is_replay_of, request, take_steps, with_bad_body,
+};
 use crate::workers::retention::{SPENT, age_where};
 use declared::Operation;
 use ledger::Ledger;
@@ -86,34 +88,64 @@ impl Walk {
         let (before, call, needs) = if let Some(command) = &operation.command {
             let recipe = RECIPES.iter().find(|recipe| recipe.command == command);
             let recipe = recipe.unwrap_or_else(|| {
-                panic!("{command} has no recipe: add one to tests/it/commands/every_command/recipes.rs")
+                panic!(
+                    "{command} has no recipe: add one to tests/it/commands/every_command/recipes.rs"
+                )
             });
             (recipe.before, recipe.call, None)
         } else {
-            let recipe = READS.iter().find(|recipe| recipe.operation == operation.name);
+            let recipe = READS
+                .iter()
+                .find(|recipe| recipe.operation == operation.name);
             let recipe = recipe.unwrap_or_else(|| {
-                panic!("{} has no recipe: add one to tests/it/api/every_problem/recipes.rs", operation.name)
+                panic!(
+                    "{} has no recipe: add one to tests/it/api/every_problem/recipes.rs",
+                    operation.name
+                )
             });
             (recipe.before, get(recipe.path), recipe.needs)
         };
         let names = take_steps(&operation.name, before, &self.client, self.world.database()).await;
         let powerless = triggers::powerless(&self.world, &operation, CLIENT);
-        Working { operation, call, names, needs, powerless }
+        Working {
+            operation,
+            call,
+            names,
+            needs,
+            powerless,
+        }
     }
 
     /// Errors before the claim write nothing and leave the key unused.
     async fn send_invalid_requests(&mut self, working: &Working) {
         let before = self.world.database().everything();
-        for code in OF_THE_REQUEST.into_iter().filter(|code| working.operation.declares(*code)) {
+        for code in OF_THE_REQUEST
+            .into_iter()
+            .filter(|code| working.operation.declares(*code))
+        {
             let answer = working.asked_wrongly(&self.world, &self.client, code).await;
             self.ledger.note(&working.operation, code, &answer);
         }
         let after = self.world.database().everything();
-        assert_eq!(after, before, "{}: asking wrongly left something", working.operation.name);
+        assert_eq!(
+            after, before,
+            "{}: asking wrongly left something",
+            working.operation.name
+        );
         let done = working.ask(&self.client, KEY).await;
-        assert!(done.status.is_success(), "{}: {}", working.operation.name, done.text());
+        assert!(
+            done.status.is_success(),
+            "{}: {}",
+            working.operation.name,
+            done.text()
+        );
         let replayed = working.is_command().then_some("false");
-        assert_eq!(done.header("idempotent-replayed"), replayed, "{}: the key was taken", working.operation.name);
+        assert_eq!(
+            done.header("idempotent-replayed"),
+            replayed,
+            "{}: the key was taken",
+            working.operation.name
+        );
     }
 
     /// Conflicts and internal errors leave a used key unchanged, until its TTL ends.
@@ -121,30 +153,57 @@ impl Walk {
         let (database, operation) = (self.world.database(), &working.operation);
         let first = working.ask(&self.client, KEY).await;
         let before = database.everything();
-        let other = working.ask_for(&self.client, &with_bad_body(&working.call)).await;
-        self.ledger.note(operation, Code::IdempotencyKeyConflict, &other);
+        let other = working
+            .ask_for(&self.client, &with_bad_body(&working.call))
+            .await;
+        self.ledger
+            .note(operation, Code::IdempotencyKeyConflict, &other);
         assert_eq!(other.json()["idempotencyKey"], KEY, "{}", operation.name);
 
-        let command = operation.command.as_deref().expect("only commands take keys");
+        let command = operation
+            .command
+            .as_deref()
+            .expect("only commands take keys");
         let the_claim = format!("idempotency_key = '{KEY}' AND command = '{command}'");
-        let mark =
-            |value: &str| database.execute(&format!("UPDATE claims SET fingerprint = {value} WHERE {the_claim}"));
+        let mark = |value: &str| {
+            database.execute(&format!(
+                "UPDATE claims SET fingerprint = {value} WHERE {the_claim}"
+            ))
+        };
         mark("'v9:' || fingerprint");
         let unreadable = working.ask(&self.client, KEY).await;
-        self.ledger.note(operation, Code::InternalError, &unreadable);
+        self.ledger
+            .note(operation, Code::InternalError, &unreadable);
         mark("substr(fingerprint, 4)");
-        assert_eq!(database.everything(), before, "{}: the key is not what it was", operation.name);
+        assert_eq!(
+            database.everything(),
+            before,
+            "{}: the key is not what it was",
+            operation.name
+        );
         let replay = working.ask(&self.client, KEY).await;
-        assert_eq!((replay.status, &replay.body), (first.status, &first.body), "{}", operation.name);
+        assert_eq!(
+            (replay.status, &replay.body),
+            (first.status, &first.body),
+            "{}",
+            operation.name
+        );
 
         // The TTL starts only when the operation is final, so complete it.
         let end = "status = 'succeeded', completed_at = created_at, replay_until = created_at, remember_until = '2100-01-01 00:00:00'";
-        database.execute(&format!("UPDATE operations SET {end} WHERE {the_claim} AND completed_at IS NULL"));
+        database.execute(&format!(
+            "UPDATE operations SET {end} WHERE {the_claim} AND completed_at IS NULL"
+        ));
         age_where(database, SPENT, &the_claim);
         let expired = working.ask(&self.client, KEY).await;
-        self.ledger.note(operation, Code::IdempotencyKeyExpired, &expired);
+        self.ledger
+            .note(operation, Code::IdempotencyKeyExpired, &expired);
         let links = &expired.json()["links"];
-        assert!(links["self"].is_string() && links["operation"].is_string(), "{}: {links}", operation.name);
+        assert!(
+            links["self"].is_string() && links["operation"].is_string(),
+            "{}: {links}",
+            operation.name
+        );
     }
 
     /// A key that another transaction has claimed is in progress. Only PostgreSQL lets a test hold
@@ -153,25 +212,45 @@ impl Walk {
         if self.world.dialect() != Dialect::Postgres {
             return;
         }
-        let command = working.operation.command.as_deref().expect("only commands take keys");
+        let command = working
+            .operation
+            .command
+            .as_deref()
+            .expect("only commands take keys");
         let concurrent = OpenTransaction::claims(self.world.database(), command, "walk-held");
-        let retry = request(&self.client, &working.call, &working.names, Some("walk-held"));
+        let retry = request(
+            &self.client,
+            &working.call,
+            &working.names,
+            Some("walk-held"),
+        );
         let in_progress = send(retry.header("Prefer", "wait=0")).await;
         concurrent.roll_back();
-        self.ledger.note(&working.operation, Code::IdempotencyKeyInProgress, &in_progress);
-        assert!(in_progress.json()["links"]["operation"].is_string(), "{}", in_progress.text());
+        self.ledger.note(
+            &working.operation,
+            Code::IdempotencyKeyInProgress,
+            &in_progress,
+        );
+        assert!(
+            in_progress.json()["links"]["operation"].is_string(),
+            "{}",
+            in_progress.text()
+        );
     }
 
     /// A read of corrupt rows returns 500, and recovers when they are repaired.
     async fn corrupt_the_rows(&mut self, working: &Working) {
-        let Some((table, column)) = working.needs else { return };
+        let Some((table, column)) = working.needs else {
+            return;
+        };
         let contradiction = Contradiction::begin(self.world.database(), table, column);
         if table == "api_keys" {
             caches_expire().await;
         }
         let failed = working.ask(&self.client, KEY).await;
         contradiction.end();
-        self.ledger.note(&working.operation, Code::InternalError, &failed);
+        self.ledger
+            .note(&working.operation, Code::InternalError, &failed);
         working.ask(&self.client, KEY).await.expect(200);
     }
 
@@ -179,15 +258,31 @@ impl Walk {
     async fn provoke_rejections(&mut self, all: &[Working]) {
         for working in all.iter().filter(|working| working.is_command()) {
             let call = with_bad_body(&working.call);
-            self.reject(&working.operation, Code::InvalidRequest, &call, &working.names).await;
+            self.reject(
+                &working.operation,
+                Code::InvalidRequest,
+                &call,
+                &working.names,
+            )
+            .await;
         }
         for rejection in REJECTIONS {
             let (name, code) = (rejection.operation, rejection.code);
             let working = all.iter().find(|working| working.operation.name == name);
-            let Working { operation, .. } = working.unwrap_or_else(|| panic!("{name} is rejected, and no operation"));
-            assert!(operation.declares(code), "there is a recipe for {name} {code:?}, which is not declared");
+            let Working { operation, .. } =
+                working.unwrap_or_else(|| panic!("{name} is rejected, and no operation"));
+            assert!(
+                operation.declares(code),
+                "there is a recipe for {name} {code:?}, which is not declared"
+            );
             let purpose = format!("{name}-{code:?}");
-            let names = take_steps(&purpose, rejection.before, &self.client, self.world.database()).await;
+            let names = take_steps(
+                &purpose,
+                rejection.before,
+                &self.client,
+                self.world.database(),
+            )
+            .await;
             self.reject(operation, code, &rejection.call, &names).await;
         }
     }
@@ -199,31 +294,46 @@ impl Walk {
         let is_recorded = operation.command.is_some() && code.entry().storage == Storage::Stored;
         let key = format!("walk-{}-{code:?}", operation.name);
         let ask = || async {
-            let asked = request(&self.client, call, names, is_recorded.then_some(key.as_str()));
+            let asked = request(
+                &self.client,
+                call,
+                names,
+                is_recorded.then_some(key.as_str()),
+            );
             send(asked.header("Prefer", "wait=5")).await
         };
         let first: Response = ask().await;
         let after = self.world.database().everything();
         for (table, rows) in &after {
-            let more = usize::from(is_recorded && ["claims", "operations"].contains(&table.as_str()));
+            let more =
+                usize::from(is_recorded && ["claims", "operations"].contains(&table.as_str()));
             assert_eq!(rows.len(), before[table].len() + more, "{place}: {table}");
             assert!(more == 1 || rows == &before[table], "{place}: {table}");
         }
         if is_recorded {
             is_replay_of(&ask().await, &first, &place);
-            assert_eq!(self.world.database().everything(), after, "{place}: a replay changed something");
+            assert_eq!(
+                self.world.database().everything(),
+                after,
+                "{place}: a replay changed something"
+            );
         }
         self.ledger.note(operation, code, &first);
     }
 
     /// The service is unready while a migration is missing.
     async fn hide_the_migrations(&mut self, all: &[Working]) {
-        let ready = all.iter().find(|working| working.operation.path == "/readyz").expect("it is an operation");
-        let rename = |version: &str| format!("UPDATE __diesel_schema_migrations SET version = {version}");
+        let ready = all
+            .iter()
+            .find(|working| working.operation.path == "/readyz")
+            .expect("it is an operation");
+        let rename =
+            |version: &str| format!("UPDATE __diesel_schema_migrations SET version = {version}");
         self.world.database().execute(&rename("'x' || version"));
         let lacking = ready.ask(&self.client, KEY).await;
         self.world.database().execute(&rename("substr(version, 2)"));
-        self.ledger.note(&ready.operation, Code::ServiceUnavailable, &lacking);
+        self.ledger
+            .note(&ready.operation, Code::ServiceUnavailable, &lacking);
         ready.ask(&self.client, KEY).await.expect(200);
     }
 
@@ -238,7 +348,10 @@ impl Walk {
             Dialect::Sqlite => "SELECT 1",
         };
         let outside = OpenTransaction::begin(database, hold);
-        let first = all.iter().find(|working| working.is_command()).expect("there are commands");
+        let first = all
+            .iter()
+            .find(|working| working.is_command())
+            .expect("there are commands");
         // This request blocks on its claim until it times out.
         let waiting = request(&self.client, &first.call, &first.names, Some("walk-waits"));
         let waiting = rt::spawn(async move { send(waiting).await });
@@ -248,27 +361,49 @@ impl Walk {
             caches_expire().await;
         }
         let held_up = |working: &&Working| dialect == Dialect::Postgres || working.is_command();
-        let held_up: Vec<&Working> =
-            all.iter().filter(|working| working.operation.declares(Code::ServiceUnavailable)).filter(held_up).collect();
-        let answers = join_all(held_up.iter().map(|working| working.ask(&self.client, "walk-held-up"))).await;
+        let held_up: Vec<&Working> = all
+            .iter()
+            .filter(|working| working.operation.declares(Code::ServiceUnavailable))
+            .filter(held_up)
+            .collect();
+        let answers = join_all(
+            held_up
+                .iter()
+                .map(|working| working.ask(&self.client, "walk-held-up")),
+        )
+        .await;
         waiting.await.expect("the request ends").expect(503);
         outside.roll_back();
         for (working, answer) in held_up.iter().zip(&answers) {
-            self.ledger.note(&working.operation, Code::ServiceUnavailable, answer);
+            self.ledger
+                .note(&working.operation, Code::ServiceUnavailable, answer);
         }
-        assert_eq!(self.world.database().everything(), before, "what was unavailable left something");
+        assert_eq!(
+            self.world.database().everything(),
+            before,
+            "what was unavailable left something"
+        );
     }
 
     /// The rate limit is checked right after authentication, and a limited request writes nothing.
     async fn exceed_the_rate_limit(&mut self, all: &[Working]) {
         self.world.restart(&[("ORDERS_RATE_LIMIT", "1")]).await;
-        let limited = all.iter().filter(|working| working.operation.declares(Code::RateLimited));
+        let limited = all
+            .iter()
+            .filter(|working| working.operation.declares(Code::RateLimited));
         // Each operation gets its own client, without the scope, so that requests within the limit
         // write nothing either.
         let limited: Vec<(&Working, Caller)> = (1..)
             .zip(limited)
             .map(|(number, working)| {
-                (working, triggers::powerless(&self.world, &working.operation, &format!("walker-{number}")))
+                (
+                    working,
+                    triggers::powerless(
+                        &self.world,
+                        &working.operation,
+                        &format!("walker-{number}"),
+                    ),
+                )
             })
             .collect();
         let before = self.world.database().everything();
@@ -282,8 +417,13 @@ impl Walk {
                 tries += 1;
                 assert!(tries < CROWD, "{} is not limited", working.operation.name);
             };
-            self.ledger.note(&working.operation, Code::RateLimited, &one_too_many);
+            self.ledger
+                .note(&working.operation, Code::RateLimited, &one_too_many);
         }
-        assert_eq!(self.world.database().everything(), before, "what was too often left something");
+        assert_eq!(
+            self.world.database().everything(),
+            before,
+            "what was too often left something"
+        );
     }
 }

@@ -12,7 +12,11 @@ use support::world::{World, on_either_database};
 
 /// Sends the smallest order with these header lines beside the usual ones.
 fn post(caller: &Caller, world: &World, lines: &[&[u8]]) -> RawResponse {
-    let head = lines.iter().fold(Head::command(caller, "/v1/orders"), |head, line| head.line(*line));
+    let head = lines
+        .iter()
+        .fold(Head::command(caller, "/v1/orders"), |head, line| {
+            head.line(*line)
+        });
     let mut connection = RawConnection::open(world.address());
     connection.send(&head.with_body(smallest().to_string().as_bytes()));
     connection.response()
@@ -20,7 +24,14 @@ fn post(caller: &Caller, world: &World, lines: &[&[u8]]) -> RawResponse {
 
 /// The problem in a body.
 fn problem(answer: &RawResponse) -> Value {
-    assert!(answer.head.to_ascii_lowercase().contains("content-type: application/problem+json"), "{}", answer.head);
+    assert!(
+        answer
+            .head
+            .to_ascii_lowercase()
+            .contains("content-type: application/problem+json"),
+        "{}",
+        answer.head
+    );
     serde_json::from_slice(&answer.body).expect("a problem is JSON")
 }
 

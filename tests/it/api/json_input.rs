@@ -21,7 +21,11 @@ fn value(text: &str) -> Json {
 
 /// Any JSON value of a few levels, numbers within what a binary float holds exactly.
 pub fn any_json() -> impl Strategy<Value = Json> {
-    let text = prop_oneof!["[a-c]{0,2}", "\\PC{0,6}", "[\"\\\\\u{1}-\u{1f}\u{7f}\u{2028}\u{e000}\u{10000}]{0,4}"];
+    let text = prop_oneof![
+        "[a-c]{0,2}",
+        "\\PC{0,6}",
+        "[\"\\\\\u{1}-\u{1f}\u{7f}\u{2028}\u{e000}\u{10000}]{0,4}"
+    ];
     let leaf = prop_oneof![
         Just(Json::Null),
         any::<bool>().prop_map(Json::Bool),
@@ -31,9 +35,17 @@ pub fn any_json() -> impl Strategy<Value = Json> {
     leaf.prop_recursive(4, 40, 5, move |inner| {
         let fields = prop::collection::btree_map(text.clone(), inner.clone(), 0..5);
         let shuffled = fields
-            .prop_map(|fields| fields.into_iter().map(|(name, value)| (name.into(), value)).collect::<Vec<_>>())
+            .prop_map(|fields| {
+                fields
+                    .into_iter()
+                    .map(|(name, value)| (name.into(), value))
+                    .collect::<Vec<_>>()
+            })
             .prop_shuffle();
-        prop_oneof![prop::collection::vec(inner, 0..5).prop_map(Json::Array), shuffled.prop_map(Json::Object)]
+        prop_oneof![
+            prop::collection::vec(inner, 0..5).prop_map(Json::Array),
+            shuffled.prop_map(Json::Object)
+        ]
     })
 }
 
@@ -105,7 +117,11 @@ const MALFORMED: &[(&[u8], (usize, usize), &str)] = &[
     (b"{\"\\ud800\":1}", (1, 2), "half of a surrogate pair"),
     (b"\"a\\u0000b\"", (1, 1), "U+0000"),
     (b"{\"a\\u0000\":1}", (1, 2), "U+0000"),
-    (b"{\n  \"name\": \"\xc4\xbd\", \"x\": ?\n}", (2, 21), "a value"),
+    (
+        b"{\n  \"name\": \"\xc4\xbd\", \"x\": ?\n}",
+        (2, 21),
+        "a value",
+    ),
 ];
 
 #[test]
@@ -113,8 +129,15 @@ fn invalid_json_is_rejected_with_a_position_and_a_hint() {
     for (bytes, place, problem) in MALFORMED {
         let shown = String::from_utf8_lossy(bytes);
         let malformed = malformed(bytes);
-        assert!(malformed.problem.contains(problem), "{shown:?}: {malformed}");
-        assert_eq!((malformed.line, malformed.column), *place, "{shown:?}: {malformed}");
+        assert!(
+            malformed.problem.contains(problem),
+            "{shown:?}: {malformed}"
+        );
+        assert_eq!(
+            (malformed.line, malformed.column),
+            *place,
+            "{shown:?}: {malformed}"
+        );
     }
 }
 
@@ -127,11 +150,22 @@ fn a_duplicate_field_is_malformed_at_any_depth() {
         r#"{"a":1,"\u0061":1}"#,
         r#"{"":1,"":1}"#,
     ] {
-        assert!(malformed(text.as_bytes()).problem.contains("duplicate field"), "{text}");
+        assert!(
+            malformed(text.as_bytes())
+                .problem
+                .contains("duplicate field"),
+            "{text}"
+        );
     }
     let message = malformed(br#"{"items":[{"qty":1,"sku":"A","qty":2}]}"#).to_string();
-    assert_eq!(message, "line 1, column 30: duplicate field \"qty\"; send each field once");
-    assert_eq!(value(r#"[{"a":1},{"a":{"a":2}}]"#).canonical(), r#"[{"a":1},{"a":{"a":2}}]"#);
+    assert_eq!(
+        message,
+        "line 1, column 30: duplicate field \"qty\"; send each field once"
+    );
+    assert_eq!(
+        value(r#"[{"a":1},{"a":{"a":2}}]"#).canonical(),
+        r#"[{"a":1},{"a":{"a":2}}]"#
+    );
 }
 
 #[test]
@@ -150,15 +184,25 @@ fn a_backslash_before_u0000_as_text_is_kept() {
 
 #[test]
 fn deep_nesting_is_rejected_without_a_deep_stack() {
-    let nested = |open: &str, close: &str, levels: usize| open.repeat(levels) + "1" + close.repeat(levels).as_str();
+    let nested = |open: &str, close: &str, levels: usize| {
+        open.repeat(levels) + "1" + close.repeat(levels).as_str()
+    };
     let limit = MAX_LEVELS;
     assert!(parse(nested("[", "]", limit).as_bytes()).is_ok());
     assert!(parse(nested("{\"a\":", "}", limit).as_bytes()).is_ok());
     for levels in [limit + 1, 10_000, 500_000] {
         for (open, close) in [("[", "]"), ("{\"a\":", "}"), ("[{\"a\":", "}]")] {
             let text = nested(open, close, levels);
-            assert!(malformed(text.as_bytes()).problem.contains("64 levels"), "{levels} times {open}");
-            assert!(malformed(open.repeat(levels).as_bytes()).problem.contains("64 levels"), "cut off {open}");
+            assert!(
+                malformed(text.as_bytes()).problem.contains("64 levels"),
+                "{levels} times {open}"
+            );
+            assert!(
+                malformed(open.repeat(levels).as_bytes())
+                    .problem
+                    .contains("64 levels"),
+                "cut off {open}"
+            );
         }
     }
 }
@@ -167,7 +211,9 @@ fn deep_nesting_is_rejected_without_a_deep_stack() {
 fn a_mebibyte_of_anything_takes_linear_time_in_matrix() {
     const SIZE: usize = 1 << 20;
     let fill = |unit: &str| unit.repeat(SIZE / unit.len());
-    let fields: Vec<String> = (0..SIZE / 10).map(|index| format!("\"{index:05}\":1")).collect();
+    let fields: Vec<String> = (0..SIZE / 10)
+        .map(|index| format!("\"{index:05}\":1"))
+        .collect();
     let deep = "[".repeat(63) + fill("[1],").as_str() + "[]" + "]".repeat(63).as_str();
     let bodies = [
         fill("["),
@@ -213,7 +259,10 @@ fn every_notation_of_a_number_is_the_same_decimal() {
         ("120e1", "1200"),
         ("9007199254740993", "9007199254740993"),
         ("9007199254740992", "9007199254740992"),
-        ("0.1000000000000000055511151231257827", "0.1000000000000000055511151231257827"),
+        (
+            "0.1000000000000000055511151231257827",
+            "0.1000000000000000055511151231257827",
+        ),
         ("1e21", "1000000000000000000000"),
     ];
     for (literal, canonical) in cases {
@@ -223,10 +272,20 @@ fn every_notation_of_a_number_is_the_same_decimal() {
 
 #[test]
 fn a_huge_number_is_rejected_cheaply() {
-    for literal in
-        ["1e1000", "1e999999999", "-1e-1000", "1e-999999999", "1e99999999999999999999", "1e-99999999999999999999"]
-    {
-        assert!(malformed(literal.as_bytes()).problem.contains("more than 1000 digits"), "{literal}");
+    for literal in [
+        "1e1000",
+        "1e999999999",
+        "-1e-1000",
+        "1e-999999999",
+        "1e99999999999999999999",
+        "1e-99999999999999999999",
+    ] {
+        assert!(
+            malformed(literal.as_bytes())
+                .problem
+                .contains("more than 1000 digits"),
+            "{literal}"
+        );
     }
     assert_eq!(value("1e999").canonical().len(), 1_000);
     assert_eq!(value("1e-999").canonical().len(), "0.".len() + 999);
@@ -239,7 +298,12 @@ fn exponents_cannot_inflate_a_small_body() {
     let numbers = |count, blanks| format!("[{}0]{}", "1e990,".repeat(count), " ".repeat(blanks));
     for (count, blanks) in [(2, 0), (10, 10_000), (66, 500_000)] {
         assert!(parse(numbers(count, blanks).as_bytes()).is_ok(), "{count}");
-        assert!(malformed(numbers(count + 1, blanks).as_bytes()).problem.contains("too many digits"), "{count}");
+        assert!(
+            malformed(numbers(count + 1, blanks).as_bytes())
+                .problem
+                .contains("too many digits"),
+            "{count}"
+        );
     }
 }
 
@@ -251,7 +315,10 @@ fn exponents_cannot_inflate_a_small_body() {
 #[test]
 fn numbers_do_not_depend_on_a_feature_of_serde_json() {
     assert_eq!(value(r#"{"n":300}"#).canonical(), r#"{"n":300}"#);
-    for name in ["$serde_json::private::Number", "$serde_json::private::RawValue"] {
+    for name in [
+        "$serde_json::private::Number",
+        "$serde_json::private::RawValue",
+    ] {
         let text = format!(r#"{{"n":{{"{name}":"300"}}}}"#);
         assert_eq!(value(&text).canonical(), text);
     }
@@ -259,9 +326,14 @@ fn numbers_do_not_depend_on_a_feature_of_serde_json() {
 
 #[test]
 fn serialised_numbers_keep_every_digit() {
-    let body = value(r#"{"b":9007199254740993,"a":[0.1000000000000000055511151231257827,-2.50],"n":null}"#);
+    let body = value(
+        r#"{"b":9007199254740993,"a":[0.1000000000000000055511151231257827,-2.50],"n":null}"#,
+    );
     let text = r#"{"b":9007199254740993,"a":[0.1000000000000000055511151231257827,-2.5],"n":null}"#;
-    assert_eq!(serde_json::to_string(&body).expect("a tree of JSON has a JSON form"), text);
+    assert_eq!(
+        serde_json::to_string(&body).expect("a tree of JSON has a JSON form"),
+        text
+    );
     assert_eq!(body.to_string(), text, "fields keep their input order");
 }
 
@@ -270,14 +342,23 @@ fn fields_are_sorted_by_utf16_code_units() {
     // By code points U+E000 would stand before U+10000; by UTF-16 units, as RFC 8785 asks, after
     // it.
     let body = value("{\"\u{e000}\":1,\"\u{10000}\":2,\"a\":3,\"\":4,\"A\":5,\"aa\":6}");
-    assert_eq!(body.canonical(), "{\"\":4,\"A\":5,\"a\":3,\"aa\":6,\"\u{10000}\":2,\"\u{e000}\":1}");
+    assert_eq!(
+        body.canonical(),
+        "{\"\":4,\"A\":5,\"a\":3,\"aa\":6,\"\u{10000}\":2,\"\u{e000}\":1}"
+    );
 }
 
 #[test]
 fn an_escape_equals_its_character() {
     let escaped = value(r#""\u013e \ud83d\ude4f \/ \u0022 \b\f\n\r\t\u001F""#);
-    assert_eq!(escaped, value("\"ľ 🙏 / \\\" \\u0008\\u000c\\u000A\\u000d\\u0009\\u001f\""));
-    assert_eq!(escaped.canonical(), "\"ľ 🙏 / \\\" \\b\\f\\n\\r\\t\\u001f\"");
+    assert_eq!(
+        escaped,
+        value("\"ľ 🙏 / \\\" \\u0008\\u000c\\u000A\\u000d\\u0009\\u001f\"")
+    );
+    assert_eq!(
+        escaped.canonical(),
+        "\"ľ 🙏 / \\\" \\b\\f\\n\\r\\t\\u001f\""
+    );
 }
 
 proptest! {

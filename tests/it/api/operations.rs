@@ -16,23 +16,45 @@ use support::world::{CLIENT, TENANT, World, on_either_database};
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// Takes every final operation back on its way, as if an ERP were still being asked.
-const UNDONE: &str =
-    "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL";
+const UNDONE: &str = "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL";
 
 /// Makes an order and returns its operation's path.
 async fn operation(caller: &Caller, key: &str) -> String {
-    let made = caller.post("/v1/orders", key, &smallest()).await.expect(201).json();
-    made["links"]["operation"].as_str().expect("a path").to_owned()
+    let made = caller
+        .post("/v1/orders", key, &smallest())
+        .await
+        .expect(201)
+        .json();
+    made["links"]["operation"]
+        .as_str()
+        .expect("a path")
+        .to_owned()
 }
 
 /// The paths of the operations on a page.
 fn paths(page: &Value) -> Vec<String> {
-    let operations = page["operations"].as_array().expect("a page has operations").iter();
-    operations.map(|operation| operation["links"]["self"].as_str().expect("a path").to_owned()).collect()
+    let operations = page["operations"]
+        .as_array()
+        .expect("a page has operations")
+        .iter();
+    operations
+        .map(|operation| {
+            operation["links"]["self"]
+                .as_str()
+                .expect("a path")
+                .to_owned()
+        })
+        .collect()
 }
 
 async fn list(caller: &Caller, query: &str) -> Vec<String> {
-    paths(&caller.get(&format!("/v1/operations?{query}")).await.expect(200).json())
+    paths(
+        &caller
+            .get(&format!("/v1/operations?{query}"))
+            .await
+            .expect(200)
+            .json(),
+    )
 }
 
 on_either_database! {

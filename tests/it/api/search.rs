@@ -50,7 +50,11 @@ async fn found(caller: &Caller, name: &str) -> Vec<String> {
 
 async fn found_in(caller: &Caller, query: &[(&str, &str)]) -> Vec<String> {
     let url = reqwest::Url::parse_with_params("http://host/v1/orders", query).expect("it is a URL");
-    let page = caller.get(&format!("/v1/orders?{}", url.query().expect("it has one"))).await.expect(200).json();
+    let page = caller
+        .get(&format!("/v1/orders?{}", url.query().expect("it has one")))
+        .await
+        .expect(200)
+        .json();
     let orders = page["orders"].as_array().expect("a page has orders").iter();
     orders.map(|order| text(&order["orderId"])).collect()
 }
@@ -61,7 +65,9 @@ fn text(value: &Value) -> String {
 
 /// Every row of the look-up table, in order.
 fn names(world: &World) -> Vec<Value> {
-    world.rows("SELECT tenant_id, name, order_id FROM order_names ORDER BY tenant_id, name, order_id")
+    world.rows(
+        "SELECT tenant_id, name, order_id FROM order_names ORDER BY tenant_id, name, order_id",
+    )
 }
 
 on_both_databases! {

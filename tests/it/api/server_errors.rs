@@ -67,7 +67,9 @@ async fn no_transaction_is_left(database: &Database) {
 /// A wire between the service and its PostgreSQL, the service on it, and a client.
 async fn on_a_wire(world: &World) -> (Proxy, Caller) {
     let (wire, url) = Proxy::to(world.database().url());
-    world.restart(&[("DATABASE_URL", &url), ("ORDERS_POOL_TIMEOUT", "500ms")]).await;
+    world
+        .restart(&[("DATABASE_URL", &url), ("ORDERS_POOL_TIMEOUT", "500ms")])
+        .await;
     (wire, world.shop())
 }
 

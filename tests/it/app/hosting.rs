@@ -23,17 +23,30 @@ fn stderr(output: &Output) -> String {
 
 #[test]
 fn the_database_url_and_secrets_can_be_files() {
-    let (database, directory) = (Database::empty(Dialect::Postgres), tempfile::tempdir().expect("a directory"));
+    let (database, directory) = (
+        Database::empty(Dialect::Postgres),
+        tempfile::tempdir().expect("a directory"),
+    );
     let file = |name: &str, content: &str| {
         let path = directory.path().join(name);
         fs::write(&path, format!("{content}\n")).expect("the directory is writable");
         path.display().to_string()
     };
-    let (url, secret, empty) = (file("url", database.url()), file("secret", SECRET.1), file("empty", ""));
+    let (url, secret, empty) = (
+        file("url", database.url()),
+        file("secret", SECRET.1),
+        file("empty", ""),
+    );
     // The image sets an empty DATABASE_URL.
-    let settings = [("DATABASE_URL_FILE", url.as_str()), ("ORDERS_SECRET_HOOK_FILE", &secret)];
+    let settings = [
+        ("DATABASE_URL_FILE", url.as_str()),
+        ("ORDERS_SECRET_HOOK_FILE", &secret),
+    ];
     let connect = "erp set --tenant acme --kind webhook --url https://erp.example/ --secret-env ORDERS_SECRET_HOOK";
-    for command in ["key add --tenant acme --client shop --scopes orders:read", connect] {
+    for command in [
+        "key add --tenant acme --client shop --scopes orders:read",
+        connect,
+    ] {
         let output = process::run("", &command.split(' ').collect::<Vec<_>>(), &settings);
         assert!(output.status.success(), "{output:?}");
     }
@@ -41,12 +54,27 @@ fn the_database_url_and_secrets_can_be_files() {
 
     for (url, settings, expected) in [
         ("", &[][..], "DATABASE_URL is '': expected"),
-        (database.url(), &[settings[0]], "DATABASE_URL_FILE cannot be combined with DATABASE_URL"),
-        ("", &[("DATABASE_URL_FILE", "postgres://shop:s3cret@db")], "DATABASE_URL_FILE names a file that cannot be"),
-        ("", &[settings[0], ("ORDERS_SECRET_A_FILE", &empty)], "ORDERS_SECRET_A_FILE names an empty file"),
+        (
+            database.url(),
+            &[settings[0]],
+            "DATABASE_URL_FILE cannot be combined with DATABASE_URL",
+        ),
+        (
+            "",
+            &[("DATABASE_URL_FILE", "postgres://shop:s3cret@db")],
+            "DATABASE_URL_FILE names a file that cannot be",
+        ),
+        (
+            "",
+            &[settings[0], ("ORDERS_SECRET_A_FILE", &empty)],
+            "ORDERS_SECRET_A_FILE names an empty file",
+        ),
     ] {
         let output = process::run(url, &["migrate"], settings);
-        assert!(!output.status.success() && stderr(&output).contains(expected), "{output:?}");
+        assert!(
+            !output.status.success() && stderr(&output).contains(expected),
+            "{output:?}"
+        );
         assert!(!stderr(&output).contains("s3cret"), "{output:?}");
     }
 }
@@ -58,7 +86,13 @@ fn the_start_waits_for_the_database_but_not_forever() {
     proxy.set(Mode::Cut);
     let mut impatient = Process::spawn(&url, &[("ORDERS_DATABASE_WAIT", "100ms")]);
     assert_eq!(impatient.wait().code(), Some(1));
-    assert!(impatient.log().contains("order-service: DATABASE_URL: cannot connect"), "{}", impatient.log());
+    assert!(
+        impatient
+            .log()
+            .contains("order-service: DATABASE_URL: cannot connect"),
+        "{}",
+        impatient.log()
+    );
 
     let mut service = Process::spawn(&url, &[("ORDERS_DATABASE_WAIT", "5m")]);
     service.until_logged("waiting for the database");
@@ -73,21 +107,42 @@ fn a_failed_start_is_logged_as_json_without_the_password() {
         assert_eq!(process.wait().code(), Some(1));
         let log = process.log();
         assert!(!log.contains("s3cret"), "{log}");
-        log.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|_| panic!("{log}"))).collect()
+        log.lines()
+            .map(|line| serde_json::from_str(line).unwrap_or_else(|_| panic!("{log}")))
+            .collect()
     };
     let has = |lines: &[Value], level: &str, start: &str| {
-        let starts = |line: &Value| line["message"].as_str().is_some_and(|message| message.starts_with(start));
-        assert!(lines.iter().any(|line| line["level"] == level && starts(line)), "{start}: {lines:?}");
+        let starts = |line: &Value| {
+            line["message"]
+                .as_str()
+                .is_some_and(|message| message.starts_with(start))
+        };
+        assert!(
+            lines
+                .iter()
+                .any(|line| line["level"] == level && starts(line)),
+            "{start}: {lines:?}"
+        );
     };
-    let lines = log_of(&[("ORDERS_LOG", "json"), ("https_proxy", "http://me:s3cret@proxy")]);
+    let lines = log_of(&[
+        ("ORDERS_LOG", "json"),
+        ("https_proxy", "http://me:s3cret@proxy"),
+    ]);
     has(&lines, "WARN", "https_proxy is set");
     has(&lines, "ERROR", "DATABASE_URL: cannot connect");
-    let start = lines.iter().find(|line| line["message"] == "starting").expect("the start is logged");
+    let start = lines
+        .iter()
+        .find(|line| line["message"] == "starting")
+        .expect("the start is logged");
     assert_eq!(start["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(start["database"], "postgres://shop:***@127.0.0.1:1/orders");
     assert!(start["commit"].is_string(), "{start}");
 
-    has(&log_of(&[("ORDERS_LOG", "json"), ("ORDERS_POOL_SIZE", "0")]), "ERROR", "ORDERS_POOL_SIZE is '0'");
+    has(
+        &log_of(&[("ORDERS_LOG", "json"), ("ORDERS_POOL_SIZE", "0")]),
+        "ERROR",
+        "ORDERS_POOL_SIZE is '0'",
+    );
 }
 
 #[test]
@@ -97,29 +152,60 @@ fn migrations_can_be_a_separate_step() {
         let off = [("ORDERS_MIGRATE", "false")];
         let run = |arguments: &[&str]| {
             let output = process::run(database.url(), arguments, &off);
-            (output.status.code(), format!("{}{}", String::from_utf8_lossy(&output.stdout), stderr(&output)))
+            (
+                output.status.code(),
+                format!(
+                    "{}{}",
+                    String::from_utf8_lossy(&output.stdout),
+                    stderr(&output)
+                ),
+            )
         };
         let expect = |arguments: &[&str], code: i32, text: &str| {
             let (status, output) = run(arguments);
-            assert!(status == Some(code) && output.contains(text), "{arguments:?}: {status:?}: {output}");
+            assert!(
+                status == Some(code) && output.contains(text),
+                "{arguments:?}: {status:?}: {output}"
+            );
             output
         };
-        for mut process in [Process::spawn, Process::relay].into_iter().map(|start| start(database.url(), &off)) {
+        for mut process in [Process::spawn, Process::relay]
+            .into_iter()
+            .map(|start| start(database.url(), &off))
+        {
             assert_eq!(process.wait().code(), Some(1));
-            assert!(process.log().contains("run 'order-service migrate'"), "{}", process.log());
+            assert!(
+                process.log().contains("run 'order-service migrate'"),
+                "{}",
+                process.log()
+            );
         }
         expect(&["key", "list"], 1, "ORDERS_MIGRATE is off");
-        let all = expect(&["migrate", "status"], 1, ": 0 applied").lines().count() - 1;
-        assert!(database.everything().is_empty(), "nothing has created a table");
+        let all = expect(&["migrate", "status"], 1, ": 0 applied")
+            .lines()
+            .count()
+            - 1;
+        assert!(
+            database.everything().is_empty(),
+            "nothing has created a table"
+        );
 
         expect(&["migrate"], 0, &format!("migrations applied now: {all}\n"));
         expect(&["migrate"], 0, "migrations applied now: 0\n");
         drop(Process::serve(database.url(), &off));
         expect(&["migrate", "--down"], 1, "nothing was changed");
         expect(&["migrate", "delete-all-data"], 2, "--yes");
-        expect(&["migrate", "status"], 0, &format!(": {all} applied, 0 pending"));
+        expect(
+            &["migrate", "status"],
+            0,
+            &format!(": {all} applied, 0 pending"),
+        );
 
-        expect(&["migrate", "delete-all-data", "--yes"], 0, &format!("migrations reverted: {all}\n"));
+        expect(
+            &["migrate", "delete-all-data", "--yes"],
+            0,
+            &format!("migrations reverted: {all}\n"),
+        );
         expect(&["migrate"], 0, &format!("migrations applied now: {all}\n"));
     }
 }
@@ -132,7 +218,10 @@ async fn a_relay_has_probes_and_process_metrics() {
     let mut relay = Process::relay(database.url(), &[("ORDERS_METRICS_BIND", &bind)]);
     relay.until_logged("relay started");
     let kubelet = Caller::new(address, None);
-    assert_eq!(kubelet.get("/readyz").await.expect(200).json(), json!({"status": "ready"}));
+    assert_eq!(
+        kubelet.get("/readyz").await.expect(200).json(),
+        json!({"status": "ready"})
+    );
 
     let locked = OpenTransaction::begin(&database, "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
     kubelet.get("/readyz").await.expect(503);
@@ -140,15 +229,25 @@ async fn a_relay_has_probes_and_process_metrics() {
     locked.roll_back();
 
     let metrics = kubelet.get("/metrics").await.expect(200).text();
-    assert!(metrics.contains(concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"} 1")), "{metrics}");
-    assert_eq!(metrics.contains("process_resident_memory_bytes"), cfg!(target_os = "linux"), "{metrics}");
+    assert!(
+        metrics.contains(concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"} 1")),
+        "{metrics}"
+    );
+    assert_eq!(
+        metrics.contains("process_resident_memory_bytes"),
+        cfg!(target_os = "linux"),
+        "{metrics}"
+    );
     assert_eq!(roles(&metrics), ["relay"]);
 }
 
 fn roles(metrics: &str) -> Vec<&str> {
     metrics
         .lines()
-        .filter_map(|line| line.strip_prefix("orders_process_roles{role=\"")?.strip_suffix("\"} 1"))
+        .filter_map(|line| {
+            line.strip_prefix("orders_process_roles{role=\"")?
+                .strip_suffix("\"} 1")
+        })
         .collect()
 }
 
@@ -158,8 +257,15 @@ async fn a_serving_process_reports_whether_it_delivers() {
         let database = Database::migrated(Dialect::Sqlite);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let bind = address.to_string();
-        let _service = Process::serve(database.url(), &[("ORDERS_METRICS_BIND", &bind), ("ORDERS_RELAY", relay)]);
-        let metrics = Caller::new(address, None).get("/metrics").await.expect(200).text();
+        let _service = Process::serve(
+            database.url(),
+            &[("ORDERS_METRICS_BIND", &bind), ("ORDERS_RELAY", relay)],
+        );
+        let metrics = Caller::new(address, None)
+            .get("/metrics")
+            .await
+            .expect(200)
+            .text();
         assert_eq!(roles(&metrics), expected);
     }
 }
@@ -168,7 +274,13 @@ async fn a_serving_process_reports_whether_it_delivers() {
 async fn readiness_does_not_wait_for_the_pool_and_probes_are_not_logged() {
     let database = Database::migrated(Dialect::Postgres);
     let (proxy, url) = Proxy::to(database.url());
-    let service = Process::serve(&url, &[("ORDERS_READY_TIMEOUT", "800ms"), ("ORDERS_POOL_TIMEOUT", "60s")]);
+    let service = Process::serve(
+        &url,
+        &[
+            ("ORDERS_READY_TIMEOUT", "800ms"),
+            ("ORDERS_POOL_TIMEOUT", "60s"),
+        ],
+    );
     let kubelet = Caller::new(service.address(), None);
     proxy.set(Mode::Cut);
     // The first probes may fail at once, on connections that were open.
@@ -187,8 +299,15 @@ async fn readiness_does_not_wait_for_the_pool_and_probes_are_not_logged() {
 fn migrate_honours_json_logs() {
     let database = Database::empty(Dialect::Sqlite);
     let output = process::run(database.url(), &["migrate"], &[("ORDERS_LOG", "json")]);
-    assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
+    assert!(
+        output.status.success() && output.stdout.is_empty(),
+        "{output:?}"
+    );
     let log = stderr(&output);
     assert!(log.contains("is up to date"), "{log}");
-    assert!(log.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()), "{log}");
+    assert!(
+        log.lines()
+            .all(|line| serde_json::from_str::<Value>(line).is_ok()),
+        "{log}"
+    );
 }

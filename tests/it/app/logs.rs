@@ -17,10 +17,22 @@ const PRIVATE: &[&str] = &["s3cret", "ann@shop.example", "cus_private", "Novák"
 fn service(world: &World, settings: &[(&str, &str)]) -> (Database, Process, Caller) {
     let database = Database::migrated(world.dialect());
     let process = Process::serve(database.url(), settings);
-    let arguments = ["key", "add", "--tenant", "acme", "--client", "shop", "--scopes", "orders:write,orders:read"];
+    let arguments = [
+        "key",
+        "add",
+        "--tenant",
+        "acme",
+        "--client",
+        "shop",
+        "--scopes",
+        "orders:write,orders:read",
+    ];
     let made = process::run(database.url(), &arguments, &[]);
     assert!(made.status.success(), "{made:?}");
-    let api_key = String::from_utf8(made.stdout).expect("a key is text").trim_end().to_owned();
+    let api_key = String::from_utf8(made.stdout)
+        .expect("a key is text")
+        .trim_end()
+        .to_owned();
     let caller = Caller::new(process.address(), Some(api_key));
     (database, process, caller)
 }

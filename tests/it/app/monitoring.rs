@@ -22,13 +22,17 @@ const SOON: Duration = Duration::from_mins(3);
 /// What the metrics tell of the database now.
 fn page(world: &World) -> String {
     let metrics = Metrics::new(PoolConnections::default);
-    metrics.set_gauges(&collector::read(&mut connect(world.database())).expect("the gauges can be read"));
+    metrics.set_gauges(
+        &collector::read(&mut connect(world.database())).expect("the gauges can be read"),
+    );
     metrics.render()
 }
 
 /// The value of a series, as the page shows it.
 fn value(page: &str, series: &str) -> Option<i64> {
-    let line = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
+    let line = page
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
     Some(line.parse().expect("it is a whole number"))
 }
 

@@ -10,7 +10,8 @@ use support::raw::RawConnection;
 
 /// Announces a body of this length without sending it, and returns the response's status.
 fn post(address: SocketAddr, path: &str, length: usize) -> Option<u16> {
-    let request = format!("POST {path} HTTP/1.1\r\nHost: orders.example\r\nContent-Length: {length}\r\n\r\n");
+    let request =
+        format!("POST {path} HTTP/1.1\r\nHost: orders.example\r\nContent-Length: {length}\r\n\r\n");
     let mut connection = RawConnection::open(address);
     assert!(connection.send(request.as_bytes()));
     connection.response().status
@@ -32,6 +33,12 @@ fn the_secret_path_of_a_failed_webhook_is_not_logged() {
 
     let log = [nginx.log(), nginx.access_log()].concat();
     assert!(!log.contains("the-secret"), "{log}");
-    assert!(log.contains("127.0.0.1 502 "), "the failures are in the access log: {log}");
-    assert!(log.contains("POST /v1/orders"), "other requests keep their error log: {log}");
+    assert!(
+        log.contains("127.0.0.1 502 "),
+        "the failures are in the access log: {log}"
+    );
+    assert!(
+        log.contains("POST /v1/orders"),
+        "other requests keep their error log: {log}"
+    );
 }

@@ -8,12 +8,19 @@ use support::database::{Database, Dialect};
 use support::process;
 
 fn read(settings: &[(&str, &str)]) -> Result<Config, ConfigError> {
-    Config::read(|name| settings.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned()))
+    Config::read(|name| {
+        settings
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, value)| (*value).to_owned())
+    })
 }
 
 /// The error message for invalid settings, which must be a single line.
 fn error_message(settings: &[(&str, &str)]) -> String {
-    let line = read(settings).expect_err("the settings are invalid").to_string();
+    let line = read(settings)
+        .expect_err("the settings are invalid")
+        .to_string();
     assert!(!line.contains(['\n', '\r']), "{line:?} is one line");
     line
 }
@@ -23,18 +30,33 @@ fn the_defaults_are_stable() {
     let config = read(&[]).expect("the defaults are allowed");
     assert!(config.database.is_default());
     assert_eq!(config.bind.to_string(), "127.0.0.1:8080");
-    assert_eq!(config.metrics_bind.expect("metrics are on").to_string(), "127.0.0.1:9464");
+    assert_eq!(
+        config.metrics_bind.expect("metrics are on").to_string(),
+        "127.0.0.1:9464"
+    );
     assert!((10..=32).contains(&config.pool_size));
     assert_eq!(config.pool_timeout, Duration::from_secs(5));
-    assert_eq!((config.ready_timeout, config.database_wait), (Duration::from_millis(800), Duration::from_secs(30)));
-    assert_eq!((config.wait_limit, config.drain), (Duration::from_secs(5), Duration::from_secs(30)));
+    assert_eq!(
+        (config.ready_timeout, config.database_wait),
+        (Duration::from_millis(800), Duration::from_secs(30))
+    );
+    assert_eq!(
+        (config.wait_limit, config.drain),
+        (Duration::from_secs(5), Duration::from_secs(30))
+    );
     assert_eq!(config.response_ttl, Duration::from_hours(7 * 24));
     assert_eq!(config.key_retention, Duration::from_hours(400 * 24));
     assert_eq!(config.cleaner_interval, Some(Duration::from_mins(1)));
-    assert_eq!((config.max_body, config.body_timeout), (1 << 20, Duration::from_secs(10)));
+    assert_eq!(
+        (config.max_body, config.body_timeout),
+        (1 << 20, Duration::from_secs(10))
+    );
     assert_eq!(config.keep_alive, Duration::from_secs(75));
     assert_eq!(config.cors_origins, CorsOrigins::Any);
-    assert_eq!((config.log_filter.as_str(), config.log_format), ("info,actix_server=warn", LogFormat::Text));
+    assert_eq!(
+        (config.log_filter.as_str(), config.log_format),
+        ("info,actix_server=warn", LogFormat::Text)
+    );
 }
 
 /// `warning` is not a level: it would be read as a module name and silence everything else.
@@ -42,7 +64,13 @@ fn the_defaults_are_stable() {
 fn a_log_filter_without_a_level_is_rejected() {
     let line = error_message(&[("RUST_LOG", "warning")]);
     insta::assert_snapshot!(line, @"RUST_LOG is 'warning': expected a level (error, warn, info, debug, trace, off) or a list such as info,order_service=debug");
-    for allowed in ["warn", "WARN", "off", "info, order_service=debug", "order_service::access=info,warn/s.*"] {
+    for allowed in [
+        "warn",
+        "WARN",
+        "off",
+        "info, order_service=debug",
+        "order_service::access=info,warn/s.*",
+    ] {
         assert!(read(&[("RUST_LOG", allowed)]).is_ok(), "{allowed}");
     }
 }
@@ -66,26 +94,66 @@ fn limits_are_inclusive() {
 #[test]
 fn an_invalid_value_is_rejected_with_the_name_of_its_variable() {
     for (name, values) in [
-        ("DATABASE_URL", &["", "orders.db", "mysql://h/d", "sqlite://", "sqlite://:memory:"][..]),
-        ("ORDERS_BIND", &["", "8080", "localhost", "127.0.0.1", "127.0.0.1:99999", "http://127.0.0.1:8080"]),
+        (
+            "DATABASE_URL",
+            &[
+                "",
+                "orders.db",
+                "mysql://h/d",
+                "sqlite://",
+                "sqlite://:memory:",
+            ][..],
+        ),
+        (
+            "ORDERS_BIND",
+            &[
+                "",
+                "8080",
+                "localhost",
+                "127.0.0.1",
+                "127.0.0.1:99999",
+                "http://127.0.0.1:8080",
+            ],
+        ),
         ("ORDERS_METRICS_BIND", &["off", "9464"]),
-        ("ORDERS_POOL_SIZE", &["", "many", "8.0", "-1", "99999999999999999999"]),
+        (
+            "ORDERS_POOL_SIZE",
+            &["", "many", "8.0", "-1", "99999999999999999999"],
+        ),
         ("ORDERS_POOL_TIMEOUT", &["", "5", "5 parsecs", "forever"]),
         ("ORDERS_MAX_BODY", &["", "1MiB", "1e6"]),
         ("ORDERS_CLEANER_INTERVAL", &["", "60", "never", "OFF"]),
         ("ORDERS_DEMO", &["", "yes", "1", "ON"]),
         ("ORDERS_RELAY", &["", "auto", "yes"]),
         ("ORDERS_ERP_ALLOW_PRIVATE", &["", "auto", "1"]),
-        ("ORDERS_CORS_ORIGINS", &["shop.example", "https://shop.example/", "*,https://shop.example"]),
+        (
+            "ORDERS_CORS_ORIGINS",
+            &[
+                "shop.example",
+                "https://shop.example/",
+                "*,https://shop.example",
+            ],
+        ),
         (
             "RUST_LOG",
-            &["", "order_service=loud", "info=debug=trace", "warning", "info,warning", "order_service", "none"],
+            &[
+                "",
+                "order_service=loud",
+                "info=debug=trace",
+                "warning",
+                "info,warning",
+                "order_service",
+                "none",
+            ],
         ),
         ("ORDERS_LOG", &["", "JSON", "logfmt"]),
     ] {
         for value in values {
             let line = error_message(&[(name, value)]);
-            assert!(line.starts_with(&format!("{name} is '")) && !line.ends_with("expected "), "{line}");
+            assert!(
+                line.starts_with(&format!("{name} is '")) && !line.ends_with("expected "),
+                "{line}"
+            );
         }
     }
 }
@@ -94,41 +162,72 @@ fn an_invalid_value_is_rejected_with_the_name_of_its_variable() {
 fn key_retention_is_at_least_the_response_ttl() {
     let line = error_message(&[("ORDERS_REPLAY_WINDOW", "500d")]);
     insta::assert_snapshot!(line, @"ORDERS_KEY_MEMORY must be at least ORDERS_REPLAY_WINDOW");
-    assert!(read(&[("ORDERS_REPLAY_WINDOW", "500d"), ("ORDERS_KEY_MEMORY", "500d")]).is_ok());
+    assert!(
+        read(&[
+            ("ORDERS_REPLAY_WINDOW", "500d"),
+            ("ORDERS_KEY_MEMORY", "500d")
+        ])
+        .is_ok()
+    );
 }
 
 #[test]
 fn a_line_break_in_a_value_cannot_break_the_message() {
     let line = error_message(&[("ORDERS_BIND", "1\n2\r\u{2028}3")]);
-    assert!(line.starts_with(r"ORDERS_BIND is '1\n2\r\u{2028}3': "), "{line}");
+    assert!(
+        line.starts_with(r"ORDERS_BIND is '1\n2\r\u{2028}3': "),
+        "{line}"
+    );
 }
 
 #[test]
 fn a_bad_database_url_is_named_without_its_password() {
     let line = error_message(&[("DATABASE_URL", "mysql://shop:s3cret@db/orders")]);
-    assert!(line.starts_with("DATABASE_URL is 'mysql://shop:***@db/orders': expected sqlite://"), "{line}");
+    assert!(
+        line.starts_with("DATABASE_URL is 'mysql://shop:***@db/orders': expected sqlite://"),
+        "{line}"
+    );
 }
 
 #[test]
 fn debug_shows_no_secret() {
-    let config = read(&[("DATABASE_URL", "postgres://shop:s3cret@db/orders?sslpassword=s3cret")]).expect("allowed");
+    let config = read(&[(
+        "DATABASE_URL",
+        "postgres://shop:s3cret@db/orders?sslpassword=s3cret",
+    )])
+    .expect("allowed");
     assert!(matches!(&config.database, DatabaseUrl::Postgres(url) if url.contains("s3cret")));
     let shown = format!("{config:?}");
-    assert!(!shown.contains("s3cret") && shown.contains("postgres://shop:***@db"), "{shown}");
+    assert!(
+        !shown.contains("s3cret") && shown.contains("postgres://shop:***@db"),
+        "{shown}"
+    );
 }
 
 #[test]
 fn the_demo_is_off_by_default_on_postgres() {
     let postgres = ("DATABASE_URL", "postgres://db/orders");
     assert!(!read(&[postgres]).expect("allowed").demo_enabled());
-    assert!(read(&[postgres, ("ORDERS_DEMO", "on")]).expect("allowed").demo_enabled());
-    assert!(!read(&[("ORDERS_DEMO", "off")]).expect("allowed").demo_enabled());
+    assert!(
+        read(&[postgres, ("ORDERS_DEMO", "on")])
+            .expect("allowed")
+            .demo_enabled()
+    );
+    assert!(
+        !read(&[("ORDERS_DEMO", "off")])
+            .expect("allowed")
+            .demo_enabled()
+    );
 }
 
 #[test]
 fn optional_features_can_be_disabled() {
-    let config = read(&[("ORDERS_METRICS_BIND", ""), ("ORDERS_CORS_ORIGINS", ""), ("ORDERS_CLEANER_INTERVAL", "off")])
-        .expect("allowed");
+    let config = read(&[
+        ("ORDERS_METRICS_BIND", ""),
+        ("ORDERS_CORS_ORIGINS", ""),
+        ("ORDERS_CLEANER_INTERVAL", "off"),
+    ])
+    .expect("allowed");
     assert_eq!(config.cleaner_interval, None);
     assert_eq!(config.metrics_bind, None);
     assert_eq!(config.cors_origins, CorsOrigins::These(Vec::new()));
@@ -159,21 +258,38 @@ fn an_unknown_name_is_rejected_with_the_nearest_known_one() {
     let rejected = config::reject_unknown(["PATH", "ORDERS_BIND", "ORDERS_POOLSIZE"].into_iter());
     let line = rejected.expect_err("there is no such setting").to_string();
     insta::assert_snapshot!(line, @"ORDERS_POOLSIZE is not a setting: did you mean ORDERS_POOL_SIZE? .env.example lists all settings");
-    assert_eq!(config::reject_unknown(["HOME", "RUST_LOG", "ORDERS_SECRET_TRYTON"].into_iter()), Ok(()));
-    assert_eq!(config::reject_unknown(["ORDERS_WORKERS"].into_iter()), Ok(()), "a retired setting is ignored");
+    assert_eq!(
+        config::reject_unknown(["HOME", "RUST_LOG", "ORDERS_SECRET_TRYTON"].into_iter()),
+        Ok(())
+    );
+    assert_eq!(
+        config::reject_unknown(["ORDERS_WORKERS"].into_iter()),
+        Ok(()),
+        "a retired setting is ignored"
+    );
 }
 
 #[test]
 fn variables_that_kubernetes_injects_are_ignored() {
     let injected = ["ORDERS", "ORDERS_DB"].into_iter().flat_map(|service| {
-        ["SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_HTTP", "PORT", "PORT_80_TCP", "PORT_80_TCP_ADDR"]
-            .map(|suffix| format!("{service}_{suffix}"))
+        [
+            "SERVICE_HOST",
+            "SERVICE_PORT",
+            "SERVICE_PORT_HTTP",
+            "PORT",
+            "PORT_80_TCP",
+            "PORT_80_TCP_ADDR",
+        ]
+        .map(|suffix| format!("{service}_{suffix}"))
     });
     let injected: Vec<String> = injected.collect();
     let names = || injected.iter().map(String::as_str);
     assert_eq!(config::reject_unknown(names()), Ok(()));
     assert!(config::reject_unknown(names().chain(["ORDERS_POOLSIZE"])).is_err());
-    assert!(config::reject_unknown(["ORDERS_PORT"].into_iter()).is_err(), "without a Service, it is a mistake");
+    assert!(
+        config::reject_unknown(["ORDERS_PORT"].into_iter()).is_err(),
+        "without a Service, it is a mistake"
+    );
 }
 
 #[test]
@@ -181,18 +297,31 @@ fn a_retired_setting_causes_a_warning() {
     let database = Database::empty(Dialect::Sqlite);
     let output = process::run(database.url(), &["migrate"], &[("ORDERS_WORKERS", "4")]);
     assert!(output.status.success(), "{output:?}");
-    assert!(String::from_utf8_lossy(&output.stderr).contains("ORDERS_WORKERS is no longer a setting"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("ORDERS_WORKERS is no longer a setting"),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn booleans_accept_on_off_true_and_false() {
-    for (text, expected) in [("on", true), ("true", true), ("off", false), (" false ", false)] {
-        assert_eq!(read(&[("ORDERS_RELAY", text)]).expect("valid").relay, expected, "{text}");
+    for (text, expected) in [
+        ("on", true),
+        ("true", true),
+        ("off", false),
+        (" false ", false),
+    ] {
+        assert_eq!(
+            read(&[("ORDERS_RELAY", text)]).expect("valid").relay,
+            expected,
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn env_example_is_up_to_date() {
-    let committed = std::fs::read_to_string(".env.example").expect("tests run in the repository root");
+    let committed =
+        std::fs::read_to_string(".env.example").expect("tests run in the repository root");
     assert_eq!(config::env_example(), committed, "run `make settings`");
 }

@@ -15,7 +15,9 @@ use support::process::{self, Process};
 use support::raw::RawConnection;
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::until;
-use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases, on_postgres};
+use support::world::{
+    CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases, on_postgres,
+};
 
 const LIMIT: Duration = Duration::from_mins(3);
 
@@ -25,13 +27,19 @@ fn fails_with(database_url: &str, settings: &[(&str, &str)], words: &[&str]) {
     let (status, log) = (process.wait(), process.log());
     assert_eq!(status.code(), Some(1), "{settings:?}: {log}");
     // A log line begins with its time in brackets.
-    let said: Vec<&str> = log.lines().filter(|line| !line.is_empty() && !line.starts_with('[')).collect();
+    let said: Vec<&str> = log
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('['))
+        .collect();
     assert_eq!(said.len(), 1, "{settings:?}: {log}");
     assert!(said[0].starts_with("order-service: "), "{log}");
     for word in words {
         assert!(said[0].contains(word), "{settings:?}: {word}: {log}");
     }
-    assert!(!log.contains("panicked") && !log.contains("s3cret"), "{log}");
+    assert!(
+        !log.contains("panicked") && !log.contains("s3cret"),
+        "{log}"
+    );
 }
 
 /// What a run of the program printed.
@@ -78,20 +86,35 @@ fn an_invalid_setting_fails_startup_with_one_line() {
 fn a_non_utf8_database_fails_startup() {
     for encoding in ["LATIN1", "SQL_ASCII"] {
         let database = Database::encoded(encoding);
-        fails_with(database.url(), &[], &["DATABASE_URL", encoding, "ENCODING 'UTF8'"]);
+        fails_with(
+            database.url(),
+            &[],
+            &["DATABASE_URL", encoding, "ENCODING 'UTF8'"],
+        );
     }
 }
 
 #[test]
 fn a_port_in_use_fails_startup() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-    let address = taken.local_addr().expect("a bound listener has an address").to_string();
+    let address = taken
+        .local_addr()
+        .expect("a bound listener has an address")
+        .to_string();
     for setting in ["ORDERS_BIND", "ORDERS_METRICS_BIND"] {
         let database = Database::empty(Dialect::Sqlite);
         // The key of the demo tenant is shown once, and not by a start that fails.
-        fails_with(database.url(), &[(setting, address.as_str()), ("ORDERS_DEMO", "on")], &[setting, &address]);
+        fails_with(
+            database.url(),
+            &[(setting, address.as_str()), ("ORDERS_DEMO", "on")],
+            &[setting, &address],
+        );
         let process = Process::serve(database.url(), &[("ORDERS_DEMO", "on")]);
-        assert!(process.log().contains("osk_"), "{setting}: {}", process.log());
+        assert!(
+            process.log().contains("osk_"),
+            "{setting}: {}",
+            process.log()
+        );
     }
 }
 
@@ -99,7 +122,11 @@ fn a_port_in_use_fails_startup() {
 fn a_sqlite_file_has_one_serving_process() {
     let database = Database::migrated(Dialect::Sqlite);
     let first = Process::serve(database.url(), &[]);
-    fails_with(database.url(), &[], &["DATABASE_URL", "another process serves"]);
+    fails_with(
+        database.url(),
+        &[],
+        &["DATABASE_URL", "another process serves"],
+    );
     // The lock is the process's: whatever way it ends, the next one starts.
     first.kill();
     let (status, log) = Process::serve(database.url(), &[]).terminate();
@@ -112,12 +139,27 @@ fn the_first_start_prints_a_working_example() {
         let database = Database::empty(dialect);
         let process = Process::serve(database.url(), &[("ORDERS_DEMO", "on")]);
         let log = process.log();
-        let begin = log.find("curl ").expect("the first start shows a curl line");
+        let begin = log
+            .find("curl ")
+            .expect("the first start shows a curl line");
         let command = log[begin..].split("\n\n").next().expect("the line ends");
-        let run = || printed(&Command::new("sh").args(["-c", command]).output().expect("every system has a shell"));
+        let run = || {
+            printed(
+                &Command::new("sh")
+                    .args(["-c", command])
+                    .output()
+                    .expect("every system has a shell"),
+            )
+        };
         let (first, again) = (run(), run());
-        assert!(first.starts_with("HTTP/1.1 201 ") && first.contains("idempotent-replayed: false"), "{first}");
-        assert!(again.starts_with("HTTP/1.1 201 ") && again.contains("idempotent-replayed: true"), "{again}");
+        assert!(
+            first.starts_with("HTTP/1.1 201 ") && first.contains("idempotent-replayed: false"),
+            "{first}"
+        );
+        assert!(
+            again.starts_with("HTTP/1.1 201 ") && again.contains("idempotent-replayed: true"),
+            "{again}"
+        );
         assert_eq!(Tally::of(&database), Tally::orders(1));
         assert_eq!(
             database.rows("SELECT tenant_id, client_id FROM orders"),
@@ -126,10 +168,22 @@ fn the_first_start_prints_a_working_example() {
         let (status, _) = process.terminate();
         assert!(status.success());
         // Only the first start shows it.
-        assert!(!Process::serve(database.url(), &[("ORDERS_DEMO", "on")]).log().contains("osk_"));
-        assert_eq!(database.count("api_keys"), 2, "the shop's, and one for the desk");
+        assert!(
+            !Process::serve(database.url(), &[("ORDERS_DEMO", "on")])
+                .log()
+                .contains("osk_")
+        );
+        assert_eq!(
+            database.count("api_keys"),
+            2,
+            "the shop's, and one for the desk"
+        );
         let endless = database.rows("SELECT key_id FROM api_keys WHERE revoked_at IS NULL");
-        assert_eq!(endless, [] as [serde_json::Value; 0], "a key that stands in a log ends by itself");
+        assert_eq!(
+            endless,
+            [] as [serde_json::Value; 0],
+            "a key that stands in a log ends by itself"
+        );
     }
 }
 
@@ -148,10 +202,15 @@ fn a_new_sqlite_file_is_private() {
     let home = tempfile::tempdir().expect("a directory");
     let url = format!("sqlite://{}", home.path().join("orders.db").display());
     let process = Process::serve(&url, &[]);
-    let files =
-        std::fs::read_dir(home.path()).expect("the directory is there").map(|file| file.expect("it can be read"));
+    let files = std::fs::read_dir(home.path())
+        .expect("the directory is there")
+        .map(|file| file.expect("it can be read"));
     for file in files.filter(|file| !file.path().ends_with("orders.db.serving")) {
-        let mode = file.metadata().expect("the file is there").permissions().mode();
+        let mode = file
+            .metadata()
+            .expect("the file is there")
+            .permissions()
+            .mode();
         assert_eq!(mode & 0o777, 0o600, "{:?}", file.path());
     }
     drop(process);
@@ -172,13 +231,23 @@ fn a_read_only_sqlite_file_fails_startup() {
 /// As when its volume is mounted after the start.
 #[test]
 fn a_sqlite_file_that_is_replaced_ends_the_process() {
-    let (served, other) = (Database::migrated(Dialect::Sqlite), Database::migrated(Dialect::Sqlite));
+    let (served, other) = (
+        Database::migrated(Dialect::Sqlite),
+        Database::migrated(Dialect::Sqlite),
+    );
     let mut process = Process::serve(served.url(), &[]);
-    let [from, to] = [&other, &served].map(|database| database.url().trim_start_matches("sqlite://"));
+    let [from, to] =
+        [&other, &served].map(|database| database.url().trim_start_matches("sqlite://"));
     std::fs::rename(from, to).expect("the files are ours");
     assert_eq!(process.wait().code(), Some(1));
-    assert!(process.log().contains("is not the file that was opened"), "{}", process.log());
-    std::fs::remove_file(to).and_then(|()| std::fs::write(format!("{to}-wal"), "")).expect("the files are ours");
+    assert!(
+        process.log().contains("is not the file that was opened"),
+        "{}",
+        process.log()
+    );
+    std::fs::remove_file(to)
+        .and_then(|()| std::fs::write(format!("{to}-wal"), ""))
+        .expect("the files are ours");
     fails_with(served.url(), &[], &["DATABASE_URL", "bring it back"]);
 }
 
@@ -194,13 +263,23 @@ fn a_low_file_limit_is_raised_or_reported() {
         .current_dir(home.path())
         .output()
         .expect("sh runs");
-    assert!(String::from_utf8_lossy(&output.stderr).contains("may open 300 files"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("may open 300 files"),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn missing_root_certificates_are_reported() {
     let database = Database::empty(Dialect::Sqlite);
-    failed(&process::run(database.url(), &["serve"], &[("SSL_CERT_FILE", "/dev/null")]), &["install ca-certificates"]);
+    failed(
+        &process::run(
+            database.url(),
+            &["serve"],
+            &[("SSL_CERT_FILE", "/dev/null")],
+        ),
+        &["install ca-certificates"],
+    );
 }
 
 /// The path was mistyped, or the directory is another one. A new database there would take the key,
@@ -210,15 +289,35 @@ fn key_add_requires_an_existing_database() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("orders.db");
     let url = format!("sqlite://{}", file.display());
-    let add =
-        || process::run(&url, &["key", "add", "--tenant", "acme", "--client", "till", "--scopes", "orders:read"], &[]);
+    let add = || {
+        process::run(
+            &url,
+            &[
+                "key",
+                "add",
+                "--tenant",
+                "acme",
+                "--client",
+                "till",
+                "--scopes",
+                "orders:read",
+            ],
+            &[],
+        )
+    };
     failed(&add(), &["there is no database", "order-service migrate"]);
-    failed(&process::run(&url, &["backup", "copy"], &[]), &["there is no database"]);
+    failed(
+        &process::run(&url, &["backup", "copy"], &[]),
+        &["there is no database"],
+    );
     assert!(!file.exists());
     printed(&process::run(&url, &["migrate"], &[]));
     let made = add();
     assert!(printed(&made).starts_with("osk_"));
-    assert!(String::from_utf8_lossy(&made.stderr).contains(&url), "it says where: {made:?}");
+    assert!(
+        String::from_utf8_lossy(&made.stderr).contains(&url),
+        "it says where: {made:?}"
+    );
 }
 
 on_both_databases! {
@@ -342,18 +441,27 @@ on_both_databases! {
 async fn finishes_a_command_after(signal: &str, world: &World) {
     let process = world.process(&[]);
     let (id, address) = (process.id(), process.address());
-    let hold = OpenTransaction::begin(world.database(), "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
+    let hold = OpenTransaction::begin(
+        world.database(),
+        "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE",
+    );
     let caller = world.shop().at(address);
     let request = rt::spawn(async move { caller.post("/v1/orders", "one", &smallest()).await });
     until_waiting(world.database(), 1).await;
     assert!(process::signal(signal, id));
-    until(LIMIT, "the service takes no more connections", || TcpStream::connect(address).is_err());
+    until(LIMIT, "the service takes no more connections", || {
+        TcpStream::connect(address).is_err()
+    });
     hold.roll_back();
     let answer = request.await.expect("the request ends").expect(201);
     let mut process = process;
     let (status, log) = (process.wait(), process.log());
     assert!(status.success(), "{status}: {log}");
-    let replay = world.shop().post("/v1/orders", "one", &smallest()).await.expect(201);
+    let replay = world
+        .shop()
+        .post("/v1/orders", "one", &smallest())
+        .await
+        .expect(201);
     assert_eq!(replay.body, answer.body);
     assert_eq!(Tally::of(world.database()), Tally::orders(1));
 }

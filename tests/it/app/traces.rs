@@ -29,12 +29,26 @@ impl Receiver {
         let store = web::Data::from(Arc::clone(&spans));
         let receive = async |store: web::Data<Mutex<Vec<Span>>>, body: web::Bytes| {
             let export = ExportTraceServiceRequest::decode(body).expect("the body is OTLP");
-            let scopes = export.resource_spans.into_iter().flat_map(|resource| resource.scope_spans);
-            store.lock().expect("no thread has panicked").extend(scopes.flat_map(|scope| scope.spans));
+            let scopes = export
+                .resource_spans
+                .into_iter()
+                .flat_map(|resource| resource.scope_spans);
+            store
+                .lock()
+                .expect("no thread has panicked")
+                .extend(scopes.flat_map(|scope| scope.spans));
             HttpResponse::Ok().finish()
         };
-        let app = move || App::new().app_data(store.clone()).route("/v1/traces", web::post().to(receive));
-        let server = HttpServer::new(app).workers(1).disable_signals().bind("127.0.0.1:0").expect("a port is free");
+        let app = move || {
+            App::new()
+                .app_data(store.clone())
+                .route("/v1/traces", web::post().to(receive))
+        };
+        let server = HttpServer::new(app)
+            .workers(1)
+            .disable_signals()
+            .bind("127.0.0.1:0")
+            .expect("a port is free");
         let url = format!("http://{}", server.addrs()[0]);
         rt::spawn(server.run());
         Receiver { url, spans }
@@ -47,7 +61,9 @@ impl Receiver {
 
 /// Stops a process, which exports its remaining spans.
 async fn stop(process: Process) -> String {
-    let (status, log) = rt::task::spawn_blocking(move || process.terminate()).await.expect("it stops");
+    let (status, log) = rt::task::spawn_blocking(move || process.terminate())
+        .await
+        .expect("it stops");
     assert!(status.success(), "{log}");
     log
 }
@@ -140,21 +156,37 @@ on_postgres! {
 #[test]
 fn tracing_needs_an_endpoint_and_a_supported_protocol() {
     let enabled = |settings: &[(&str, &str)]| -> Result<bool, ConfigError> {
-        let lookup =
-            |name: &str| settings.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned());
+        let lookup = |name: &str| {
+            settings
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, value)| (*value).to_owned())
+        };
         Config::read(lookup).map(|config| config.tracing)
     };
     let endpoint = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://collector:4318");
     for (settings, expected) in [
         (&[][..], false),
-        (&[("OTEL_SERVICE_NAME", "orders"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")], false),
+        (
+            &[
+                ("OTEL_SERVICE_NAME", "orders"),
+                ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"),
+            ],
+            false,
+        ),
         (&[("OTEL_EXPORTER_OTLP_ENDPOINT", "")], false),
         (&[endpoint, ("OTEL_SDK_DISABLED", "TRUE")], false),
         (&[endpoint, ("OTEL_TRACES_EXPORTER", "none")], false),
         (&[endpoint, ("OTEL_TRACES_EXPORTER", "zipkin")], false),
         (&[endpoint, ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")], false),
         (&[endpoint], true),
-        (&[("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://collector:4318/v1/traces")], true),
+        (
+            &[(
+                "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+                "http://collector:4318/v1/traces",
+            )],
+            true,
+        ),
         (&[("OTEL_TRACES_EXPORTER", "otlp")], true),
     ] {
         assert_eq!(enabled(settings), Ok(expected), "{settings:?}");

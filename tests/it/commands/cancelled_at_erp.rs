@@ -22,14 +22,26 @@ use support::world::{TENANT, World, on_both_databases};
 pub async fn cancelled(world: &World, order_id: &str, key: &[u8]) -> Outcome {
     let config = config(world.database().url(), &[]);
     let mut db = Db::open(&config.database).expect("the database takes connections");
-    let api_key = api_key::issue(&mut db, TENANT, "erp", &["orders:write"]).expect("a key can be issued");
-    let owner = api_key::authenticate(&mut db, &api_key).expect("the database answers").expect("the key is valid");
-    let service =
-        Service::new(&config, &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"));
+    let api_key =
+        api_key::issue(&mut db, TENANT, "erp", &["orders:write"]).expect("a key can be issued");
+    let owner = api_key::authenticate(&mut db, &api_key)
+        .expect("the database answers")
+        .expect("the key is valid");
+    let service = Service::new(
+        &config,
+        &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"),
+    );
     let parameters = vec![("orderId".to_owned(), order_id.to_owned())];
-    let asked = CommandRequest { parameters, trace_id: "0".repeat(32), ..CommandRequest::default() };
+    let asked = CommandRequest {
+        parameters,
+        trace_id: "0".repeat(32),
+        ..CommandRequest::default()
+    };
     let key = IdempotencyKey::from_headers(&[key]).expect("it is a key");
-    service.submit::<CancelledAtErp>(&owner, &key, asked).await.expect("the command is executed")
+    service
+        .submit::<CancelledAtErp>(&owner, &key, asked)
+        .await
+        .expect("the command is executed")
 }
 
 on_both_databases! {

@@ -23,7 +23,10 @@ const SOON: Duration = Duration::from_mins(3);
 
 /// The statuses of the answers, in order of size.
 fn statuses(answers: &[Response]) -> Vec<u16> {
-    let mut statuses: Vec<u16> = answers.iter().map(|answer| answer.status.as_u16()).collect();
+    let mut statuses: Vec<u16> = answers
+        .iter()
+        .map(|answer| answer.status.as_u16())
+        .collect();
     statuses.sort_unstable();
     statuses
 }
@@ -153,10 +156,15 @@ fn a_client_that_does_not_wait_for_its_key_still_gets_past_a_locked_row_on_postg
     prove(Dialect::Postgres, async |world: World| {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "1").await.expect(201);
-        let mut holder = PgConnection::establish(world.database().url()).expect("the database takes connections");
-        holder.batch_execute("BEGIN; SELECT * FROM stock FOR UPDATE").expect("the row is free");
+        let mut holder = PgConnection::establish(world.database().url())
+            .expect("the database takes connections");
+        holder
+            .batch_execute("BEGIN; SELECT * FROM stock FOR UPDATE")
+            .expect("the row is free");
 
-        let request = warehouse.request(Method::POST, "/v1/reservations").header("Idempotency-Key", "r1");
+        let request = warehouse
+            .request(Method::POST, "/v1/reservations")
+            .header("Idempotency-Key", "r1");
         let body = json!({"items": [{"sku": "ABC", "qty": 1}]});
         let reserving = send(request.header("Prefer", "wait=0").json(&body));
         let freeing = async {
@@ -165,7 +173,9 @@ fn a_client_that_does_not_wait_for_its_key_still_gets_past_a_locked_row_on_postg
                 (!world.rows(waiting).is_empty()).then_some(())
             })
             .await;
-            holder.batch_execute("ROLLBACK").expect("the transaction is open");
+            holder
+                .batch_execute("ROLLBACK")
+                .expect("the transaction is open");
         };
         let (reserved, ()) = join(reserving, freeing).await;
         reserved.expect(201);

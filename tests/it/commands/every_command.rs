@@ -23,9 +23,14 @@ use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 fn commands() -> Vec<(Spec, &'static Recipe)> {
     let recipe = |name: &str| {
         let found = RECIPES.iter().find(|recipe| recipe.command == name);
-        found.unwrap_or_else(|| panic!("{name} has no recipe: add one to tests/it/commands/every_command/recipes.rs"))
+        found.unwrap_or_else(|| {
+            panic!("{name} has no recipe: add one to tests/it/commands/every_command/recipes.rs")
+        })
     };
-    SPECS.iter().map(|spec| (*spec, recipe(spec.name))).collect()
+    SPECS
+        .iter()
+        .map(|spec| (*spec, recipe(spec.name)))
+        .collect()
 }
 
 /// A client that may do everything.
@@ -43,7 +48,9 @@ pub type Names = BTreeMap<String, String>;
 
 /// `text` with every `{name}` replaced.
 pub fn filled(text: &str, names: &Names) -> String {
-    names.iter().fold(text.to_owned(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value))
+    names.iter().fold(text.to_owned(), |text, (name, value)| {
+        text.replace(&format!("{{{name}}}"), value)
+    })
 }
 
 /// Makes what has to be there before a command.
@@ -53,17 +60,33 @@ async fn prepare(recipe: &Recipe, client: &Caller, database: &Database) -> Names
 
 /// Makes what has to be there before, once for each `purpose`, and returns the fields of the
 /// answers.
-pub async fn take_steps(purpose: &str, steps: &[Step], client: &Caller, database: &Database) -> Names {
+pub async fn take_steps(
+    purpose: &str,
+    steps: &[Step],
+    client: &Caller,
+    database: &Database,
+) -> Names {
     let mut names = Names::new();
     for (number, step) in steps.iter().enumerate() {
         match step {
             Step::Sql(statement) => database.execute(&filled(statement, &names)),
             Step::Call(call) => {
-                let answer = ask(client, call, &names, Some(&format!("{purpose}-before-{number}"))).await;
+                let answer = ask(
+                    client,
+                    call,
+                    &names,
+                    Some(&format!("{purpose}-before-{number}")),
+                )
+                .await;
                 assert!(answer.status.is_success(), "{purpose}: {}", answer.text());
-                let Value::Object(fields) = answer.json() else { panic!("an answer is an object") };
-                names
-                    .extend(fields.iter().filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))));
+                let Value::Object(fields) = answer.json() else {
+                    panic!("an answer is an object")
+                };
+                names.extend(
+                    fields.iter().filter_map(|(name, value)| {
+                        Some((name.clone(), value.as_str()?.to_owned()))
+                    }),
+                );
             }
         }
     }
@@ -76,9 +99,16 @@ pub async fn ask(client: &Caller, call: &Call, names: &Names, key: Option<&str>)
 }
 
 /// A call under a key, or without one, for a test to add to.
-pub fn request(client: &Caller, call: &Call, names: &Names, key: Option<&str>) -> reqwest::RequestBuilder {
+pub fn request(
+    client: &Caller,
+    call: &Call,
+    names: &Names,
+    key: Option<&str>,
+) -> reqwest::RequestBuilder {
     let method = call.method.parse::<Method>().expect("a method");
-    let mut request = client.request(method, &filled(call.path, names)).header("Content-Type", "application/json");
+    let mut request = client
+        .request(method, &filled(call.path, names))
+        .header("Content-Type", "application/json");
     for (name, value) in call.headers {
         request = request.header(*name, *value);
     }
@@ -90,7 +120,10 @@ pub fn request(client: &Caller, call: &Call, names: &Names, key: Option<&str>) -
 
 /// The call with a body that no command takes: an unknown field.
 pub fn with_bad_body(call: &Call) -> Call {
-    Call { body: r#"{"noSuchField":"s3cret"}"#, ..*call }
+    Call {
+        body: r#"{"noSuchField":"s3cret"}"#,
+        ..*call
+    }
 }
 
 /// Says that `replay` is `first` again, byte for byte.
@@ -100,17 +133,33 @@ pub fn is_replay_of(replay: &Response, first: &Response, command: &str) {
     for name in ["content-type", "location", "idempotency-key"] {
         assert_eq!(replay.header(name), first.header(name), "{command}: {name}");
     }
-    assert_eq!(first.header("idempotent-replayed"), Some("false"), "{command}");
-    assert_eq!(replay.header("idempotent-replayed"), Some("true"), "{command}");
+    assert_eq!(
+        first.header("idempotent-replayed"),
+        Some("false"),
+        "{command}"
+    );
+    assert_eq!(
+        replay.header("idempotent-replayed"),
+        Some("true"),
+        "{command}"
+    );
 }
 
 /// Says that the replay window ends where the operation says; or, where it is not final, a window
 /// from now.
 fn expires_rightly(answer: &Response, operation: &Value, command: &str) {
-    let header = answer.header("idempotency-expires").expect("it is on every keyed answer");
-    let expires = DateTime::parse_from_rfc2822(header).expect("an HTTP date").to_utc();
+    let header = answer
+        .header("idempotency-expires")
+        .expect("it is on every keyed answer");
+    let expires = DateTime::parse_from_rfc2822(header)
+        .expect("an HTTP date")
+        .to_utc();
     let instant = |field: &str| -> Option<DateTime<Utc>> {
-        operation[field].as_str().map(|text| DateTime::parse_from_rfc3339(text).expect("RFC 3339").to_utc())
+        operation[field].as_str().map(|text| {
+            DateTime::parse_from_rfc3339(text)
+                .expect("RFC 3339")
+                .to_utc()
+        })
     };
     let window = TimeDelta::days(7);
     if let Some(completed) = instant("completedAt") {
@@ -118,9 +167,14 @@ fn expires_rightly(answer: &Response, operation: &Value, command: &str) {
         assert_eq!(until - completed, window, "{command}");
         assert_eq!(expires.timestamp(), until.timestamp(), "{command}");
     } else {
-        let date = DateTime::parse_from_rfc2822(answer.header("date").expect("an answer has a date")).expect("a date");
+        let date =
+            DateTime::parse_from_rfc2822(answer.header("date").expect("an answer has a date"))
+                .expect("a date");
         assert_eq!(instant("expiresAt"), None, "{command}");
-        assert!((expires - date.to_utc() - window).abs() < TimeDelta::minutes(1), "{command}: {expires}");
+        assert!(
+            (expires - date.to_utc() - window).abs() < TimeDelta::minutes(1),
+            "{command}: {expires}"
+        );
     }
 }
 

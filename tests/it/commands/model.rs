@@ -98,34 +98,67 @@ pub fn runner(sequences: u32) -> TestRunner {
 /// Plays one sequence.
 #[track_caller]
 fn prove(world: &World, steps: &[Step]) {
-    let played = with_fixture(world, |runtime, mut fixture| runtime.block_on(play(&mut fixture, 1, steps)));
+    let played = with_fixture(world, |runtime, mut fixture| {
+        runtime.block_on(play(&mut fixture, 1, steps))
+    });
     played.unwrap_or_else(|difference| panic!("{difference}"));
 }
 
 /// Does something on a thread of its own, with a runtime of its own: the search of proptest is not
 /// asynchronous, and the test that waits for it is.
-pub fn with_fixture<T: Send>(world: &World, work: impl FnOnce(Runtime, Fixture<'_>) -> T + Send) -> T {
+pub fn with_fixture<T: Send>(
+    world: &World,
+    work: impl FnOnce(Runtime, Fixture<'_>) -> T + Send,
+) -> T {
     let (database, caller) = (world.database(), world.anonymous());
     let work = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
-        let mut db = Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime starts");
+        let mut db = Db::open(&config(database.url(), &[]).database)
+            .expect("the database takes connections");
         let (erp, relay) = (FakeErp::start(), ManualRelay::on(database, &[]));
-        work(runtime, Fixture { database, db: &mut db, erp, relay, caller, ends: BTreeMap::new() })
+        work(
+            runtime,
+            Fixture {
+                database,
+                db: &mut db,
+                erp,
+                relay,
+                caller,
+                ends: BTreeMap::new(),
+            },
+        )
     };
     let done = std::thread::scope(|scope| scope.spawn(work).join());
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// How many sequences the one who runs the test wants.
-#[expect(clippy::disallowed_methods, reason = "how long the test is to search is for its runner to say")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "how long the test is to search is for its runner to say"
+)]
 fn requested_sequences() -> Option<u32> {
-    std::env::var("PROPTEST_CASES").ok().map(|cases| cases.parse().expect("PROPTEST_CASES is a number"))
+    std::env::var("PROPTEST_CASES")
+        .ok()
+        .map(|cases| cases.parse().expect("PROPTEST_CASES is a number"))
 }
 
 /// A search that never came to what matters would pass for the wrong reason.
 fn assert_variety(ends: &BTreeMap<String, u32>) {
     println!("{ends:#?}");
-    for end in ["done", "replayed", "InvalidRequest", "IdempotencyKeyConflict", "IdempotencyKeyExpired"] {
-        assert!(ends.keys().any(|name| name.ends_with(&format!(" {end}"))), "no command came to {end}: {ends:?}");
+    for end in [
+        "done",
+        "replayed",
+        "InvalidRequest",
+        "IdempotencyKeyConflict",
+        "IdempotencyKeyExpired",
+    ] {
+        assert!(
+            ends.keys().any(|name| name.ends_with(&format!(" {end}"))),
+            "no command came to {end}: {ends:?}"
+        );
     }
 }

@@ -25,7 +25,10 @@ const ADDED: &[&str] = &[
 /// Makes an order of this JSON text and reads it back.
 async fn made(caller: &Caller, key: &str, body: impl Into<Vec<u8>>) -> Response {
     let created = caller.post_bytes("/v1/orders", key, body).await.expect(201);
-    caller.get(created.header("location").expect("it was made")).await.expect(200)
+    caller
+        .get(created.header("location").expect("it was made"))
+        .await
+        .expect(200)
 }
 
 /// The values of one field of every line.
@@ -37,7 +40,14 @@ fn of_lines(order: &Value, field: &str) -> Vec<Value> {
 /// The ids of a page.
 fn ids(page: &Value) -> Vec<String> {
     let orders = page["orders"].as_array().expect("a page has orders").iter();
-    orders.map(|order| order["orderId"].as_str().expect("an order has an id").to_owned()).collect()
+    orders
+        .map(|order| {
+            order["orderId"]
+                .as_str()
+                .expect("an order has an id")
+                .to_owned()
+        })
+        .collect()
 }
 
 on_both_databases! {

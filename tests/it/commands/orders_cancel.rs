@@ -11,18 +11,35 @@ use support::world::{World, on_both_databases};
 
 /// Makes an order and returns its path and the path of its operation.
 async fn order(caller: &Caller, key: &str) -> (String, String) {
-    let links = caller.post("/v1/orders", key, &smallest()).await.expect(201).json()["links"].clone();
+    let links = caller
+        .post("/v1/orders", key, &smallest())
+        .await
+        .expect(201)
+        .json()["links"]
+        .clone();
     let path = |name: &str| links[name].as_str().expect("a path").to_owned();
     (path("self"), path("operation"))
 }
 
 async fn cancel(caller: &Caller, path: &str, key: &str) -> Response {
-    caller.post(&format!("{path}/cancel"), key, &json!({"reason": "changed their mind"})).await
+    caller
+        .post(
+            &format!("{path}/cancel"),
+            key,
+            &json!({"reason": "changed their mind"}),
+        )
+        .await
 }
 
 /// Asserts that the response is this rejection, that it is stored, and that nothing else was
 /// written.
-async fn is_rejected(world: &World, caller: &Caller, path: &str, key: &str, code: &str) -> Response {
+async fn is_rejected(
+    world: &World,
+    caller: &Caller,
+    path: &str,
+    key: &str,
+    code: &str,
+) -> Response {
     let before = Tally::of(world.database());
     let orders = world.rows("SELECT order_id, status, version FROM orders ORDER BY order_id");
     let first = cancel(caller, path, key).await;
@@ -30,8 +47,16 @@ async fn is_rejected(world: &World, caller: &Caller, path: &str, key: &str, code
     let replay = cancel(caller, path, key).await;
     assert_eq!((replay.status, &replay.body), (first.status, &first.body));
     assert_eq!(replay.header("idempotent-replayed"), Some("true"));
-    assert_eq!(Tally::of(world.database()), before + Tally::responses(1), "{code}");
-    assert_eq!(world.rows("SELECT order_id, status, version FROM orders ORDER BY order_id"), orders, "{code}");
+    assert_eq!(
+        Tally::of(world.database()),
+        before + Tally::responses(1),
+        "{code}"
+    );
+    assert_eq!(
+        world.rows("SELECT order_id, status, version FROM orders ORDER BY order_id"),
+        orders,
+        "{code}"
+    );
     first
 }
 

@@ -13,7 +13,12 @@ const PATH: &str = "/v1/orders/web-1";
 const NEW: Option<(&str, &str)> = Some(("If-None-Match", "*"));
 
 /// Puts an order under `web-1`, with a precondition or without.
-async fn put(caller: &Caller, key: &str, precondition: Option<(&str, &str)>, order: &Value) -> Response {
+async fn put(
+    caller: &Caller,
+    key: &str,
+    precondition: Option<(&str, &str)>,
+    order: &Value,
+) -> Response {
     let request = caller.command(Method::PUT, PATH, key, order);
     match precondition {
         Some((name, value)) => send(request.header(name, value)).await,
@@ -28,14 +33,22 @@ fn of(quantity: u32) -> Value {
 
 /// The `ETag` that the order has now.
 async fn etag(caller: &Caller) -> String {
-    caller.get(PATH).await.expect(200).header("etag").expect("an order has one").to_owned()
+    caller
+        .get(PATH)
+        .await
+        .expect(200)
+        .header("etag")
+        .expect("an order has one")
+        .to_owned()
 }
 
 /// The order's messages, oldest first: kind and state.
 fn messages(world: &World) -> Vec<(String, String)> {
     let rows = world.rows("SELECT kind, state FROM outbox ORDER BY position, message_id");
     let text = |value: &Value| value.as_str().expect("a text").to_owned();
-    rows.iter().map(|row| (text(&row["kind"]), text(&row["state"]))).collect()
+    rows.iter()
+        .map(|row| (text(&row["kind"]), text(&row["state"])))
+        .collect()
 }
 
 fn message(kind: &str, state: &str) -> (String, String) {
@@ -46,14 +59,19 @@ fn message(kind: &str, state: &str) -> (String, String) {
 /// written.
 async fn is_rejected(world: &World, code: &str, ask: impl AsyncFn() -> Response) {
     let before = Tally::of(world.database());
-    let orders = world.rows("SELECT order_id, status, version, document FROM orders ORDER BY order_id");
+    let orders =
+        world.rows("SELECT order_id, status, version, document FROM orders ORDER BY order_id");
     let first = ask().await;
     assert_eq!(first.error(), code, "{}", first.text());
     assert_eq!(first.header("idempotent-replayed"), Some("false"));
     let replay = ask().await;
     assert_eq!((replay.status, &replay.body), (first.status, &first.body));
     assert_eq!(replay.header("idempotent-replayed"), Some("true"));
-    assert_eq!(Tally::of(world.database()), before + Tally::responses(1), "{code}");
+    assert_eq!(
+        Tally::of(world.database()),
+        before + Tally::responses(1),
+        "{code}"
+    );
     assert_eq!(
         world.rows("SELECT order_id, status, version, document FROM orders ORDER BY order_id"),
         orders,

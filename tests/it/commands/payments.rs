@@ -15,24 +15,48 @@ pub fn teller(world: &World) -> Caller {
 pub async fn order(world: &World, key: &str, gross: &str) -> String {
     let body = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 1}], "currency": "EUR",
         "totals": {"gross": gross}});
-    made(&world.shop().post("/v1/orders", key, &body).await.expect(201), "orderId")
+    made(
+        &world
+            .shop()
+            .post("/v1/orders", key, &body)
+            .await
+            .expect(201),
+        "orderId",
+    )
 }
 
 /// Tells of a payment by card in EUR.
-pub async fn pay(caller: &Caller, key: &str, order_id: &str, amount: &str, reference: Option<&str>) -> Response {
-    let body =
-        json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": "card", "reference": reference});
+pub async fn pay(
+    caller: &Caller,
+    key: &str,
+    order_id: &str,
+    amount: &str,
+    reference: Option<&str>,
+) -> Response {
+    let body = json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": "card", "reference": reference});
     caller.post("/v1/payments", key, &body).await
 }
 
 fn made(answer: &Response, field: &str) -> String {
-    answer.json()[field].as_str().expect("an id is text").to_owned()
+    answer.json()[field]
+        .as_str()
+        .expect("an id is text")
+        .to_owned()
 }
 
 /// The `ETag` of an order, and what was paid of it.
 async fn state(world: &World, order_id: &str) -> (String, Value) {
-    let read = world.shop().get(&format!("/v1/orders/{order_id}")).await.expect(200);
-    (read.header("etag").expect("an order has a version").to_owned(), read.json()["paidAmount"].clone())
+    let read = world
+        .shop()
+        .get(&format!("/v1/orders/{order_id}"))
+        .await
+        .expect(200);
+    (
+        read.header("etag")
+            .expect("an order has a version")
+            .to_owned(),
+        read.json()["paidAmount"].clone(),
+    )
 }
 
 on_both_databases! {

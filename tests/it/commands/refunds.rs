@@ -15,15 +15,30 @@ fn teller(world: &World) -> Caller {
 }
 
 /// Tells of a refund in EUR.
-async fn refund(caller: &Caller, key: &str, order_id: &str, amount: &str, external_id: Option<&str>) -> Response {
+async fn refund(
+    caller: &Caller,
+    key: &str,
+    order_id: &str,
+    amount: &str,
+    external_id: Option<&str>,
+) -> Response {
     let body = json!({"orderId": order_id, "amount": amount, "currency": "EUR", "externalRefundId": external_id});
     caller.post("/v1/refunds", key, &body).await
 }
 
 /// The `ETag` of an order, and what was refunded of it.
 async fn state(world: &World, order_id: &str) -> (String, Value) {
-    let read = world.shop().get(&format!("/v1/orders/{order_id}")).await.expect(200);
-    (read.header("etag").expect("an order has a version").to_owned(), read.json()["refundedAmount"].clone())
+    let read = world
+        .shop()
+        .get(&format!("/v1/orders/{order_id}"))
+        .await
+        .expect(200);
+    (
+        read.header("etag")
+            .expect("an order has a version")
+            .to_owned(),
+        read.json()["refundedAmount"].clone(),
+    )
 }
 
 on_both_databases! {

@@ -15,24 +15,46 @@ const SOON: Duration = Duration::from_mins(3);
 
 /// Asks for one reservation of the lines `[sku, qty]`.
 pub async fn reserve(caller: &Caller, key: &str, lines: &[(&str, &str)]) -> Response {
-    caller.post("/v1/reservations", key, &json!({"items": items(lines)})).await
+    caller
+        .post("/v1/reservations", key, &json!({"items": items(lines)}))
+        .await
 }
 
 fn items(lines: &[(&str, &str)]) -> Vec<Value> {
-    lines.iter().map(|(sku, qty)| json!({"sku": sku, "qty": qty})).collect()
+    lines
+        .iter()
+        .map(|(sku, qty)| json!({"sku": sku, "qty": qty}))
+        .collect()
 }
 
 async fn release(caller: &Caller, key: &str, reservation_id: &str) -> Response {
-    caller.post_bytes(&format!("/v1/reservations/{reservation_id}/release"), key, "{}").await
+    caller
+        .post_bytes(
+            &format!("/v1/reservations/{reservation_id}/release"),
+            key,
+            "{}",
+        )
+        .await
 }
 
 fn id(answer: &Response, field: &str) -> String {
-    answer.json()[field].as_str().expect("an id is text").to_owned()
+    answer.json()[field]
+        .as_str()
+        .expect("an id is text")
+        .to_owned()
 }
 
 async fn order(world: &World, key: &str) -> String {
-    let body = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR"});
-    id(&world.shop().post("/v1/orders", key, &body).await.expect(201), "orderId")
+    let body =
+        json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR"});
+    id(
+        &world
+            .shop()
+            .post("/v1/orders", key, &body)
+            .await
+            .expect(201),
+        "orderId",
+    )
 }
 
 /// Lets the time of a reservation be over, without waiting for it.

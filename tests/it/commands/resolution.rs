@@ -7,19 +7,37 @@ use support::http::{Caller, Response};
 use support::relay::{ManualRelay, create, operation, order, outcomes, shop_with};
 use support::world::{World, on_both_databases};
 
-async fn decide(shop: &Caller, operation_id: &str, what: &str, key: &str, body: &Value) -> Response {
-    shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body).await
+async fn decide(
+    shop: &Caller,
+    operation_id: &str,
+    what: &str,
+    key: &str,
+    body: &Value,
+) -> Response {
+    shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body)
+        .await
 }
 
 /// An order whose delivery only an operator can judge.
-async fn unresolved(world: &World, erp: &FakeErp, relay: &ManualRelay, step: Step) -> (Caller, String, String) {
+async fn unresolved(
+    world: &World,
+    erp: &FakeErp,
+    relay: &ManualRelay,
+    step: Step,
+) -> (Caller, String, String) {
     let shop = shop_with(world, erp, "hold");
     erp.script(&[step]);
     let (order_id, operation_id) = create(&shop, "1").await;
     relay.drain(world).await;
     let waits = operation(&shop, &operation_id).await;
-    assert_eq!((&waits["status"], &waits["erp"]["state"]), (&json!("unresolved"), &json!("unresolved")));
-    assert_eq!((&waits["completedAt"], &waits["expiresAt"]), (&Value::Null, &Value::Null));
+    assert_eq!(
+        (&waits["status"], &waits["erp"]["state"]),
+        (&json!("unresolved"), &json!("unresolved"))
+    );
+    assert_eq!(
+        (&waits["completedAt"], &waits["expiresAt"]),
+        (&Value::Null, &Value::Null)
+    );
     (shop, order_id, operation_id)
 }
 

@@ -31,10 +31,22 @@ fn request(number: u32) -> RequestContext {
             "items":[{{"sku":"A","qty":1}},{{"sku":"B","qty":2}}]}}"#
     );
     let body = json::parse(body.as_bytes()).expect("it is JSON");
-    let (method, route, table) = (CreateOrder::SPEC.method.as_str(), CreateOrder::SPEC.route, Order::SCHEMA);
+    let (method, route, table) = (
+        CreateOrder::SPEC.method.as_str(),
+        CreateOrder::SPEC.route,
+        Order::SCHEMA,
+    );
     let normal = table.normal(&body);
-    let intent =
-        Intent { method, route, parameters: Vec::new(), if_match: None, if_none_match: None, table, body, normal };
+    let intent = Intent {
+        method,
+        route,
+        parameters: Vec::new(),
+        if_match: None,
+        if_none_match: None,
+        table,
+        body,
+        normal,
+    };
     let key = IdempotencyKey::from_headers(&[number.to_string().as_bytes()]).expect("it is a key");
     RequestContext {
         tenant_id: TENANT.to_owned(),
@@ -46,14 +58,24 @@ fn request(number: u32) -> RequestContext {
         field_digests: String::new(),
         trace_id: "0".repeat(32),
         deadline: Instant::now() + Duration::from_mins(1),
-        retention: Retention { response_ttl: Duration::from_hours(1), key_retention: Duration::from_hours(2) },
+        retention: Retention {
+            response_ttl: Duration::from_hours(1),
+            key_retention: Duration::from_hours(2),
+        },
         intent,
     }
 }
 
 fn run(db: &mut Db, request: &RequestContext) -> Outcome {
     let outcome = idempotency::run(db, request, |db, now| {
-        let mut tx = Tx { db, request, now, lock_wait: request.remaining_wait(), has_erp: true, already_exists: false };
+        let mut tx = Tx {
+            db,
+            request,
+            now,
+            lock_wait: request.remaining_wait(),
+            has_erp: true,
+            already_exists: false,
+        };
         CreateOrder::parse(&request.intent)?.execute(&mut tx)
     });
     outcome.expect("the transaction commits")
@@ -68,8 +90,12 @@ fn assert_statements(sent: &[String], expected: &[&str]) {
 
 /// Evaluates a numeric SQL expression on this very PostgreSQL session.
 fn session_value(db: &mut Db, expression: &str) -> i64 {
-    let Db::Postgres(postgres) = db else { panic!("it is PostgreSQL") };
-    diesel::select(sql::<BigInt>(expression)).get_result(postgres.connection()).expect("the expression is valid")
+    let Db::Postgres(postgres) = db else {
+        panic!("it is PostgreSQL")
+    };
+    diesel::select(sql::<BigInt>(expression))
+        .get_result(postgres.connection())
+        .expect("the expression is valid")
 }
 
 on_postgres! {

@@ -18,7 +18,12 @@ fn warehouse(world: &World) -> Caller {
 async fn order(world: &World) -> String {
     let items = json!([{"lineId": "a", "sku": "ABC", "qty": 2}, {"lineId": "b", "sku": "DEF", "qty": "0.5", "unit": "KGM"},
         {"lineId": "c", "kind": "shipping", "name": "Parcel", "qty": 1}]);
-    let made = world.shop().post("/v1/orders", "o1", &with(&json!({"items": items}))).await.expect(201).json();
+    let made = world
+        .shop()
+        .post("/v1/orders", "o1", &with(&json!({"items": items})))
+        .await
+        .expect(201)
+        .json();
     made["orderId"].as_str().expect("an id").to_owned()
 }
 
@@ -29,14 +34,28 @@ async fn ship(caller: &Caller, key: &str, order_id: &str, name: &str, items: &Va
 
 /// The `ETag` of an order, and the order.
 async fn read(world: &World, order_id: &str) -> (String, Value) {
-    let read = world.shop().get(&format!("/v1/orders/{order_id}")).await.expect(200);
-    (read.header("etag").expect("an order has a version").to_owned(), read.json())
+    let read = world
+        .shop()
+        .get(&format!("/v1/orders/{order_id}"))
+        .await
+        .expect(200);
+    (
+        read.header("etag")
+            .expect("an order has a version")
+            .to_owned(),
+        read.json(),
+    )
 }
 
 /// How much of the order has left, and what each shipment of it holds.
 fn shipped(order: &Value) -> Value {
-    let shipments = order["shipments"].as_array().expect("an order has a list of them").iter();
-    let shipments: Vec<Value> = shipments.map(|one| json!([one["externalShipmentId"], one["items"]])).collect();
+    let shipments = order["shipments"]
+        .as_array()
+        .expect("an order has a list of them")
+        .iter();
+    let shipments: Vec<Value> = shipments
+        .map(|one| json!([one["externalShipmentId"], one["items"]]))
+        .collect();
     json!([order["fulfilment"], shipments])
 }
 

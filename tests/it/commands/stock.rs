@@ -15,13 +15,27 @@ pub fn warehouse(world: &World) -> Caller {
 /// Says what is on hand; `sku` as it stands in the path.
 pub async fn put(caller: &Caller, sku: &str, key: &str, on_hand: &str) -> Response {
     let request = caller.request(Method::PUT, &format!("/v1/stock/{sku}"));
-    send(request.header("Idempotency-Key", key).json(&json!({"onHand": on_hand}))).await
+    send(
+        request
+            .header("Idempotency-Key", key)
+            .json(&json!({"onHand": on_hand})),
+    )
+    .await
 }
 
 /// The three quantities of a SKU: on hand, reserved, available.
 pub async fn level(caller: &Caller, sku: &str) -> [String; 3] {
-    let level = caller.get(&format!("/v1/stock/{sku}")).await.expect(200).json();
-    ["onHand", "reserved", "available"].map(|name| level[name].as_str().expect("quantities are text").to_owned())
+    let level = caller
+        .get(&format!("/v1/stock/{sku}"))
+        .await
+        .expect(200)
+        .json();
+    ["onHand", "reserved", "available"].map(|name| {
+        level[name]
+            .as_str()
+            .expect("quantities are text")
+            .to_owned()
+    })
 }
 
 /// Whether `replay` is `first` again, byte for byte, and says so.

@@ -11,8 +11,8 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::{self, Process};
 use support::relay::{
-    FAST, ManualRelay, SECRET, connect, connect_to, create, make_due, operation, outcomes, relay_config, remote, set,
-    shop_with,
+    FAST, ManualRelay, SECRET, connect, connect_to, create, make_due, operation, outcomes,
+    relay_config, remote, set, shop_with,
 };
 use support::tls::Identity;
 use support::wait::eventually;
@@ -21,27 +21,48 @@ use support::world::{TENANT, World, on_either_database};
 const SOON: Duration = Duration::from_mins(3);
 
 /// One attempt is all that an order has: a connection's fault must not take it.
-const ONE_ATTEMPT: &[(&str, &str)] =
-    &[("ORDERS_RETRY_ATTEMPTS", "1"), ("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")];
+const ONE_ATTEMPT: &[(&str, &str)] = &[
+    ("ORDERS_RETRY_ATTEMPTS", "1"),
+    ("ORDERS_RETRY_BASE", "1h"),
+    ("ORDERS_RETRY_CAP", "1h"),
+];
 
 /// Asserts that the circuit is open for this reason, and that the order is still simply waiting.
 async fn assert_paused(world: &World, shop: &Caller, operation_id: &str, reason: &str) {
     let waiting = operation(shop, operation_id).await;
     let attempt = &waiting["erp"]["attempts"][0];
-    assert_eq!((&waiting["status"], &attempt["outcome"]), (&json!("processing"), &json!("misconfigured")));
-    assert!(attempt["detail"].as_str().is_some_and(|detail| detail.starts_with(reason)), "{attempt}");
-    let resting = world.rows("SELECT pause_reason, spent FROM connections, outbox WHERE paused_until IS NOT NULL");
-    assert_eq!(resting, [json!({"pause_reason": attempt["detail"], "spent": 0})]);
+    assert_eq!(
+        (&waiting["status"], &attempt["outcome"]),
+        (&json!("processing"), &json!("misconfigured"))
+    );
+    assert!(
+        attempt["detail"]
+            .as_str()
+            .is_some_and(|detail| detail.starts_with(reason)),
+        "{attempt}"
+    );
+    let resting = world
+        .rows("SELECT pause_reason, spent FROM connections, outbox WHERE paused_until IS NOT NULL");
+    assert_eq!(
+        resting,
+        [json!({"pause_reason": attempt["detail"], "spent": 0})]
+    );
 }
 
 async fn is_well(world: &World, shop: &Caller, operation_id: &str) {
     let done = operation(shop, operation_id).await;
     assert_eq!(
         (&done["status"], outcomes(&done)),
-        (&json!("succeeded"), vec!["misconfigured".into(), "delivered".into()])
+        (
+            &json!("succeeded"),
+            vec!["misconfigured".into(), "delivered".into()]
+        )
     );
     let connection = world.rows("SELECT failures, paused_until, pause_reason FROM connections");
-    assert_eq!(connection, [json!({"failures": 0, "paused_until": null, "pause_reason": null})]);
+    assert_eq!(
+        connection,
+        [json!({"failures": 0, "paused_until": null, "pause_reason": null})]
+    );
 }
 
 on_either_database! {

@@ -7,7 +7,9 @@ use order_service::connectors::{Failure, Gateway, Gateways, MessageType, drivers
 use order_service::store::connection::{Connection, Destination, NO_ERP};
 use serde_json::json;
 
-use support::conformance::{Trial, check_conformance, check_payment_notes, check_payments_after_restore};
+use support::conformance::{
+    Trial, check_conformance, check_payment_notes, check_payments_after_restore,
+};
 use support::erp::{FakeErp, Step};
 use support::odoo::{self, FakeOdoo};
 use support::process;
@@ -24,23 +26,50 @@ fn gateways() -> Gateways {
     Gateways::new(secrets, Duration::from_secs(5), true)
 }
 
-fn each_gateway(erp: &FakeErp, tryton: &FakeTryton, odoo: &FakeOdoo) -> Vec<(&'static str, Box<dyn Gateway>)> {
+fn each_gateway(
+    erp: &FakeErp,
+    tryton: &FakeTryton,
+    odoo: &FakeOdoo,
+) -> Vec<(&'static str, Box<dyn Gateway>)> {
     let gateways = gateways();
-    let open =
-        |kind, url: &str| gateways.open(&connection(kind, url)).unwrap_or_else(|failure| panic!("{kind}: {failure}"));
-    let of_tryton = Connection { options: tryton::OPTIONS.to_owned(), ..connection("tryton", &tryton.url()) };
-    let of_odoo = Connection { options: odoo::OPTIONS.to_owned(), ..connection("odoo", &odoo.url()) };
+    let open = |kind, url: &str| {
+        gateways
+            .open(&connection(kind, url))
+            .unwrap_or_else(|failure| panic!("{kind}: {failure}"))
+    };
+    let of_tryton = Connection {
+        options: tryton::OPTIONS.to_owned(),
+        ..connection("tryton", &tryton.url())
+    };
+    let of_odoo = Connection {
+        options: odoo::OPTIONS.to_owned(),
+        ..connection("odoo", &odoo.url())
+    };
     vec![
         ("sandbox", open("sandbox", "")),
         ("webhook", open("webhook", &erp.url())),
-        ("tryton", gateways.open(&of_tryton).expect("it is well configured")),
-        ("odoo", gateways.open(&of_odoo).expect("it is well configured")),
+        (
+            "tryton",
+            gateways.open(&of_tryton).expect("it is well configured"),
+        ),
+        (
+            "odoo",
+            gateways.open(&of_odoo).expect("it is well configured"),
+        ),
     ]
 }
 
 fn trial(kind: &'static str) -> Trial<'static> {
-    let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
-    Trial { kind, prefix: "web", sku: "ABC", now, since: now }
+    let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2)
+        .and_then(|day| day.and_hms_opt(8, 0, 0))
+        .expect("a date");
+    Trial {
+        kind,
+        prefix: "web",
+        sku: "ABC",
+        now,
+        since: now,
+    }
 }
 
 #[actix_web::test]
@@ -51,7 +80,10 @@ async fn payment_resent_after_a_restore_adds_no_second_note() {
             check_payment_notes(&*gateway, &trial(kind)).await;
         }
     }
-    assert_eq!((tryton.notes().len(), odoo.with(|odoo| odoo.notes.len())), (4, 4));
+    assert_eq!(
+        (tryton.notes().len(), odoo.with(|odoo| odoo.notes.len())),
+        (4, 4)
+    );
 }
 
 #[actix_web::test]
@@ -59,9 +91,17 @@ async fn odoo_does_not_book_a_possible_duplicate_after_a_restore() {
     for (method, documents) in [("card", (4, 0)), ("cod", (0, 4))] {
         let odoo = FakeOdoo::start();
         let options = r#"{"database":"shop","journals":{"card":6}}"#.to_owned();
-        let gateway = gateways().open(&Connection { options, ..connection("odoo", &odoo.url()) }).unwrap();
+        let gateway = gateways()
+            .open(&Connection {
+                options,
+                ..connection("odoo", &odoo.url())
+            })
+            .unwrap();
         check_payments_after_restore(&*gateway, &trial("odoo"), method).await;
-        assert_eq!(odoo.with(|odoo| (odoo.payments.len(), odoo.notes.len())), documents);
+        assert_eq!(
+            odoo.with(|odoo| (odoo.payments.len(), odoo.notes.len())),
+            documents
+        );
     }
 }
 
@@ -71,7 +111,10 @@ async fn every_gateway_passes_the_conformance_suite() {
     let gateways = each_gateway(&erp, &tryton, &odoo);
     // Where there is no ERP nobody promises anything.
     let has_line = |kind: &str| kind == NO_ERP || gateways.iter().any(|(known, _)| *known == kind);
-    assert!(drivers().iter().all(|driver| has_line(driver.name())), "one has no line");
+    assert!(
+        drivers().iter().all(|driver| has_line(driver.name())),
+        "one has no line"
+    );
     for (kind, gateway) in gateways {
         let made = check_conformance(&*gateway, &trial(kind)).await;
         match kind {
@@ -86,7 +129,9 @@ async fn every_gateway_passes_the_conformance_suite() {
 #[actix_web::test]
 async fn webhook_responses_are_classified() {
     let erp = FakeErp::start();
-    let gateway = gateways().open(&connection("webhook", &erp.url())).expect("it is well configured");
+    let gateway = gateways()
+        .open(&connection("webhook", &erp.url()))
+        .expect("it is well configured");
     for (number, (step, meaning)) in (0_u32..).zip([
         (Step::Status(400), "refused"),
         (Step::Status(422), "refused"),
@@ -109,11 +154,23 @@ async fn webhook_responses_are_classified() {
         (Step::Status(401), "unauthorized"),
         (Step::Status(403), "refused"),
         (Step::Status(404), "refused"),
-        (Step::NoRoute(r#"{"message":"no Route matched with those values","request_id":"1"}"#), "unavailable"),
-        (Step::NoRoute(r#"{"status":404,"error":"Not Found","message":""}"#), "unavailable"),
-        (Step::NoRoute(r#"{"error":"Not Found","message":"Product ROUTER-AX3 not found"}"#), "refused"),
+        (
+            Step::NoRoute(r#"{"message":"no Route matched with those values","request_id":"1"}"#),
+            "unavailable",
+        ),
+        (
+            Step::NoRoute(r#"{"status":404,"error":"Not Found","message":""}"#),
+            "unavailable",
+        ),
+        (
+            Step::NoRoute(r#"{"error":"Not Found","message":"Product ROUTER-AX3 not found"}"#),
+            "refused",
+        ),
         (Step::NoRoute(r#"{"detail":"Not found."}"#), "unavailable"),
-        (Step::NoRoute(r#"{"message":"Request does not match any route."}"#), "unavailable"),
+        (
+            Step::NoRoute(r#"{"message":"Request does not match any route."}"#),
+            "unavailable",
+        ),
         (Step::NoRoute("{}"), "unavailable"),
         (Step::Status(405), "refused"),
         (Step::Status(410), "refused"),
@@ -130,7 +187,10 @@ async fn webhook_responses_are_classified() {
         (Step::AcceptThenGarbage, "unknown"),
     ]) {
         erp.script(&[step]);
-        let said = match gateway.send(&trial("webhook").delivery(MessageType::OrderCreated, number)).await {
+        let said = match gateway
+            .send(&trial("webhook").delivery(MessageType::OrderCreated, number))
+            .await
+        {
             Ok(_) => "taken",
             Err(Failure::Rejected(_)) => "refused",
             Err(Failure::Conflict(_) | Failure::Unmapped { .. }) => "conflict",
@@ -149,9 +209,16 @@ async fn webhook_responses_are_classified() {
     assert_eq!(erp.requests("POST").len(), 40);
     let gone = erp.url();
     drop(erp);
-    let gateway = gateways().open(&connection("webhook", &gone)).expect("it is well configured");
-    let failure = gateway.send(&trial("webhook").delivery(MessageType::OrderCreated, 99)).await;
-    assert!(matches!(failure, Err(Failure::NotDelivered(_))), "{failure:?}");
+    let gateway = gateways()
+        .open(&connection("webhook", &gone))
+        .expect("it is well configured");
+    let failure = gateway
+        .send(&trial("webhook").delivery(MessageType::OrderCreated, 99))
+        .await;
+    assert!(
+        matches!(failure, Err(Failure::NotDelivered(_))),
+        "{failure:?}"
+    );
 }
 
 #[actix_web::test]
@@ -159,31 +226,80 @@ async fn webhook_check_is_signed_and_explains_the_response() {
     let erp = FakeErp::start();
     erp.verify(SECRET.1);
     let with = |options: &str| {
-        let webhook = Connection { options: options.to_owned(), ..connection("webhook", &erp.url()) };
+        let webhook = Connection {
+            options: options.to_owned(),
+            ..connection("webhook", &erp.url())
+        };
         gateways().open(&webhook).expect("it is well configured")
     };
     let (lookup, resend) = (with("{}"), with(r#"{"unknownOutcome":"resend"}"#));
     let now = trial("webhook").now;
     let well = "the ERP is reachable (status 404 for an unknown order)".to_owned();
-    assert_eq!(lookup.ping(now).await, Ok(well), "the ERP verifies, and lets us in");
+    assert_eq!(
+        lookup.ping(now).await,
+        Ok(well),
+        "the ERP verifies, and lets us in"
+    );
     let asked = &erp.requests("GET")[0];
-    assert_eq!((asked.header("webhook-id"), asked.path.as_str()), ("msg_check", "/hooks/orders/check%2Fping"));
+    assert_eq!(
+        (asked.header("webhook-id"), asked.path.as_str()),
+        ("msg_check", "/hooks/orders/check%2Fping")
+    );
     for (step, for_lookup, for_resend) in [
         (Step::Status(200), Ok("status 200"), Ok("status 200")),
         (Step::Status(429), Ok("status 429"), Ok("status 429")),
-        (Step::Page(200), Err("200: got an HTML page"), Err("200: got an HTML page")),
-        (Step::Page(404), Err("404: got an HTML page"), Ok("status 404")),
-        (Step::Status(405), Err("405: a lookup must return 200 or 404"), Ok("status 405")),
-        (Step::Status(308), Err("308: redirects are not followed"), Err("308: redirects are not followed")),
-        (Step::Status(401), Err("the secret was rejected"), Err("the secret was rejected")),
-        (Step::Status(403), Err("the secret was rejected"), Err("the secret was rejected")),
-        (Step::Status(500), Err("500: server error"), Err("500: server error")),
-        (Step::Busy("1"), Err("503: server error"), Err("503: server error")),
-        (Step::Cut, Err("the connection closed"), Err("the connection closed")),
+        (
+            Step::Page(200),
+            Err("200: got an HTML page"),
+            Err("200: got an HTML page"),
+        ),
+        (
+            Step::Page(404),
+            Err("404: got an HTML page"),
+            Ok("status 404"),
+        ),
+        (
+            Step::Status(405),
+            Err("405: a lookup must return 200 or 404"),
+            Ok("status 405"),
+        ),
+        (
+            Step::Status(308),
+            Err("308: redirects are not followed"),
+            Err("308: redirects are not followed"),
+        ),
+        (
+            Step::Status(401),
+            Err("the secret was rejected"),
+            Err("the secret was rejected"),
+        ),
+        (
+            Step::Status(403),
+            Err("the secret was rejected"),
+            Err("the secret was rejected"),
+        ),
+        (
+            Step::Status(500),
+            Err("500: server error"),
+            Err("500: server error"),
+        ),
+        (
+            Step::Busy("1"),
+            Err("503: server error"),
+            Err("503: server error"),
+        ),
+        (
+            Step::Cut,
+            Err("the connection closed"),
+            Err("the connection closed"),
+        ),
     ] {
         for (gateway, wanted) in [(&lookup, for_lookup), (&resend, for_resend)] {
             erp.script_lookups(&[step]);
-            let said = gateway.ping(now).await.map_err(|failure| failure.to_string());
+            let said = gateway
+                .ping(now)
+                .await
+                .map_err(|failure| failure.to_string());
             let fits = match (&said, wanted) {
                 (Ok(said), Ok(wanted)) | (Err(said), Err(wanted)) => said.contains(wanted),
                 (Ok(_), Err(_)) | (Err(_), Ok(_)) => false,
@@ -192,14 +308,21 @@ async fn webhook_check_is_signed_and_explains_the_response() {
         }
     }
     erp.verify("whsec_bm90IHRoZSBzZWNyZXQgdGhhdCB3ZSBob2xk");
-    let rejected = lookup.ping(now).await.map_err(|failure| failure.to_string());
+    let rejected = lookup
+        .ping(now)
+        .await
+        .map_err(|failure| failure.to_string());
     assert!(rejected.is_err_and(|said| said.contains("the secret was rejected")));
 }
 
 #[test]
 fn cli_help_lists_gateway_options_and_defaults() {
     let run = |arguments: &[&str]| {
-        let output = process::run("sqlite://nowhere", &[&["erp", "set"], arguments].concat(), &[]);
+        let output = process::run(
+            "sqlite://nowhere",
+            &[&["erp", "set"], arguments].concat(),
+            &[],
+        );
         String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text")
     };
     let help = run(&["-h"]);
@@ -212,11 +335,16 @@ fn cli_help_lists_gateway_options_and_defaults() {
         ("unknown-outcome <UNKNOWN_OUTCOME>", "[default: lookup]"),
     ] {
         let shown = help.split("--").find(|part| part.starts_with(option));
-        assert!(shown.is_some_and(|shown| shown.contains(said)), "{option}: {help}");
+        assert!(
+            shown.is_some_and(|shown| shown.contains(said)),
+            "{option}: {help}"
+        );
     }
     let rejected = run(&["--tenant", "acme", "--kind", "tryton"]);
     assert!(
-        ["--url <URL>", "--secret-env <NAME>", "--web-shop <ID>"].iter().all(|needed| rejected.contains(needed)),
+        ["--url <URL>", "--secret-env <NAME>", "--web-shop <ID>"]
+            .iter()
+            .all(|needed| rejected.contains(needed)),
         "{rejected}"
     );
 }

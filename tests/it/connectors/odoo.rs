@@ -37,15 +37,47 @@ fn orders(odoo: &FakeOdoo) -> Vec<Value> {
 
 #[actix_web::test]
 async fn responses_are_classified_at_each_step() {
-    let questions = ["ir.model.data/check_object_reference", "product.product/search_read", "account.tax/search_read"];
+    let questions = [
+        "ir.model.data/check_object_reference",
+        "product.product/search_read",
+        "account.tax/search_read",
+    ];
     let answers = [
-        (Action::Error(401, "werkzeug.exceptions.Unauthorized"), "unauthorized", "unauthorized"),
-        (Action::Error(403, "odoo.exceptions.AccessError"), "misconfigured", "misconfigured"),
-        (Action::Error(404, "werkzeug.exceptions.NotFound"), "misconfigured", "misconfigured"),
-        (Action::Error(422, "odoo.exceptions.ValidationError"), "misconfigured", "not delivered"),
-        (Action::Error(500, "builtins.ValueError"), "misconfigured", "not delivered"),
-        (Action::Error(500, "psycopg2.InterfaceError"), "not delivered", "unknown"),
-        (Action::Error(500, "builtins.OSError"), "not delivered", "unknown"),
+        (
+            Action::Error(401, "werkzeug.exceptions.Unauthorized"),
+            "unauthorized",
+            "unauthorized",
+        ),
+        (
+            Action::Error(403, "odoo.exceptions.AccessError"),
+            "misconfigured",
+            "misconfigured",
+        ),
+        (
+            Action::Error(404, "werkzeug.exceptions.NotFound"),
+            "misconfigured",
+            "misconfigured",
+        ),
+        (
+            Action::Error(422, "odoo.exceptions.ValidationError"),
+            "misconfigured",
+            "not delivered",
+        ),
+        (
+            Action::Error(500, "builtins.ValueError"),
+            "misconfigured",
+            "not delivered",
+        ),
+        (
+            Action::Error(500, "psycopg2.InterfaceError"),
+            "not delivered",
+            "unknown",
+        ),
+        (
+            Action::Error(500, "builtins.OSError"),
+            "not delivered",
+            "unknown",
+        ),
         (Action::Error(404, ""), "not delivered", "not delivered"), // A gateway speaks.
         (Action::Error(400, ""), "not delivered", "not delivered"),
         // The database is down, or has another name.
@@ -57,24 +89,55 @@ async fn responses_are_classified_at_each_step() {
         (Action::Cut, "not delivered", "unknown"),
         (Action::ExecuteThenCut, "not delivered", "unknown"),
     ];
-    let asked = questions.into_iter().flat_map(|question| answers.map(|(say, meaning, _)| (question, say, meaning)));
+    let asked = questions
+        .into_iter()
+        .flat_map(|question| answers.map(|(say, meaning, _)| (question, say, meaning)));
     let of_customer = answers.map(|(say, _, meaning)| {
-        ("res.partner/load", say, if meaning == "unknown" { "not delivered" } else { meaning })
+        (
+            "res.partner/load",
+            say,
+            if meaning == "unknown" {
+                "not delivered"
+            } else {
+                meaning
+            },
+        )
     });
     let of_order = answers.map(|(say, _, meaning)| ("sale.order/load", say, meaning));
     for (request, step, meaning) in asked.chain(of_customer).chain(of_order) {
         let odoo = FakeOdoo::start();
         odoo.script(request, &[step]);
         let gateway = gateway(&odoo);
-        let failure = gateway.send(&created(&small(2))).await.expect_err("the step fails");
-        let upgrades =
-            request == questions[0] && meaning == "misconfigured" && !matches!(step, Action::Error(..404, _));
-        assert_eq!(name_of(&failure), if upgrades { "unreachable" } else { meaning }, "{request} {step:?}: {failure}");
-        assert!(odoo.requests("sale.order/load") <= 1, "{request} {step:?}: nothing below the relay tries again");
-        let taken =
-            gateway.send(&created(&small(2))).await.unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
-        assert_eq!(taken.before, request == "sale.order/load" && step == Action::ExecuteThenCut, "{request} {step:?}");
-        assert_eq!((orders(&odoo).len(), odoo.with(|odoo| odoo.partners.len())), (1, 1), "{request} {step:?}");
+        let failure = gateway
+            .send(&created(&small(2)))
+            .await
+            .expect_err("the step fails");
+        let upgrades = request == questions[0]
+            && meaning == "misconfigured"
+            && !matches!(step, Action::Error(..404, _));
+        assert_eq!(
+            name_of(&failure),
+            if upgrades { "unreachable" } else { meaning },
+            "{request} {step:?}: {failure}"
+        );
+        assert!(
+            odoo.requests("sale.order/load") <= 1,
+            "{request} {step:?}: nothing below the relay tries again"
+        );
+        let taken = gateway
+            .send(&created(&small(2)))
+            .await
+            .unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
+        assert_eq!(
+            taken.before,
+            request == "sale.order/load" && step == Action::ExecuteThenCut,
+            "{request} {step:?}"
+        );
+        assert_eq!(
+            (orders(&odoo).len(), odoo.with(|odoo| odoo.partners.len())),
+            (1, 1),
+            "{request} {step:?}"
+        );
     }
 }
 
@@ -83,12 +146,18 @@ async fn failed_import_is_rejected_on_the_third_attempt() {
     for request in ["sale.order/load", "res.partner/load"] {
         let odoo = FakeOdoo::start();
         let gateway = gateway(&odoo);
-        for (number, tries, meaning) in
-            [(1, 1, "not delivered"), (2, 1, "not delivered"), (3, 2, "refused"), (4, 2, "refused")]
-        {
+        for (number, tries, meaning) in [
+            (1, 1, "not delivered"),
+            (2, 1, "not delivered"),
+            (3, 2, "refused"),
+            (4, 2, "refused"),
+        ] {
             let before = odoo.requests(request);
             odoo.script(request, &vec![Action::Reject; tries]);
-            let sent = Outgoing { number, ..created(&small(2)) };
+            let sent = Outgoing {
+                number,
+                ..created(&small(2))
+            };
             let failure = gateway.send(&sent).await.expect_err("nothing was taken");
             assert_eq!(
                 (name_of(&failure), failure.to_string().contains("Nein.")),
@@ -117,10 +186,16 @@ async fn transient_error_never_rejects_an_order() {
     ] {
         let odoo = FakeOdoo::start();
         let gateway = gateway(&odoo);
-        let sent = Outgoing { number: 9, ..created(&small(2)) };
+        let sent = Outgoing {
+            number: 9,
+            ..created(&small(2))
+        };
         for request in ["res.partner/load", "sale.order/load"] {
             odoo.script(request, &[Action::RejectWith(words)]);
-            assert!(matches!(gateway.send(&sent).await, Err(Failure::Unavailable { .. })), "{request}: {words}");
+            assert!(
+                matches!(gateway.send(&sent).await, Err(Failure::Unavailable { .. })),
+                "{request}: {words}"
+            );
         }
         assert!(gateway.send(&sent).await.is_ok_and(|taken| !taken.before));
     }
@@ -135,8 +210,14 @@ async fn missing_permission_does_not_reject_the_order() {
         "shippingAddress": {"city": "Bonn", "country": "DE"}});
     let said = "add the group account.group_account_invoice to the API user: \
         the API user lacks a permission in the ERP: No rights on the field credit_limit";
-    let sent = Outgoing { number: 3, ..created(&with_address) };
-    assert_eq!(gateway.send(&sent).await, Err(Failure::Misconfigured(said.to_owned())));
+    let sent = Outgoing {
+        number: 3,
+        ..created(&with_address)
+    };
+    assert_eq!(
+        gateway.send(&sent).await,
+        Err(Failure::Misconfigured(said.to_owned()))
+    );
     odoo.with(|odoo| odoo.forbidden = None);
     assert!(gateway.send(&sent).await.is_ok());
 }
@@ -145,21 +226,38 @@ async fn missing_permission_does_not_reject_the_order() {
 async fn lost_race_counts_as_already_delivered() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
-    gateway.send(&created(&small(2))).await.expect("it is taken");
+    gateway
+        .send(&created(&small(2)))
+        .await
+        .expect("it is taken");
     // The first request has not committed when it is looked for, and has when Odoo rejects the
     // second.
     odoo.script("ir.model.data/check_object_reference", &[Action::NotFound]);
     odoo.script("sale.order/load", &[Action::Reject]);
-    assert!(gateway.send(&created(&small(2))).await.is_ok_and(|taken| taken.before));
+    assert!(
+        gateway
+            .send(&created(&small(2)))
+            .await
+            .is_ok_and(|taken| taken.before)
+    );
     // Or the import itself returns what is there, and changes nothing.
     odoo.script("ir.model.data/check_object_reference", &[Action::NotFound]);
     let again = gateway.send(&created(&small(2))).await;
-    assert_eq!(again.map(|taken| taken.erp_reference), Ok(Some("S00001".to_owned())));
-    assert_eq!((orders(&odoo).len(), &orders(&odoo)[0]["order_line"]), (1, &json!([1])));
+    assert_eq!(
+        again.map(|taken| taken.erp_reference),
+        Ok(Some("S00001".to_owned()))
+    );
+    assert_eq!(
+        (orders(&odoo).len(), &orders(&odoo)[0]["order_line"]),
+        (1, &json!([1]))
+    );
     // What was made is there, though the look after it fails.
     let other = delivery(MessageType::OrderCreated, "web/2", &small(2));
     odoo.script("sale.order/read", &[Action::Page(404)]);
-    assert!(matches!(gateway.send(&other).await, Err(Failure::Unknown(_))));
+    assert!(matches!(
+        gateway.send(&other).await,
+        Err(Failure::Unknown(_))
+    ));
     assert!(gateway.send(&other).await.is_ok_and(|taken| taken.before));
 }
 
@@ -168,49 +266,113 @@ async fn an_order_is_compared_and_then_confirmed() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     let priced = |total: &str| json!({"customerId": "cus_1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "total": total}]});
-    gateway.send(&created(&priced("10"))).await.expect("it is taken");
+    gateway
+        .send(&created(&priced("10")))
+        .await
+        .expect("it is taken");
     let said = |what: &str| Failure::Conflict(format!("the ERP's sale (S00001) has {what}"));
-    assert_eq!(gateway.send(&created(&priced("10.12"))).await, Err(said("a total of 10, ours is 10.12")));
+    assert_eq!(
+        gateway.send(&created(&priced("10.12"))).await,
+        Err(said("a total of 10, ours is 10.12"))
+    );
     odoo.with(|odoo| odoo.orders[0]["currency_id"] = json!([1, "USD"]));
-    assert_eq!(gateway.find(&created(&priced("10"))).await, Err(said("currency USD, ours is EUR")));
+    assert_eq!(
+        gateway.find(&created(&priced("10"))).await,
+        Err(said("currency USD, ours is EUR"))
+    );
     odoo.with(|odoo| odoo.orders[0]["currency_id"] = json!([126, "EUR"]));
 
-    let draft = sales::gateway(&connection(&odoo, r#"{"database":"shop","target":"draft"}"#));
+    let draft = sales::gateway(&connection(
+        &odoo,
+        r#"{"database":"shop","target":"draft"}"#,
+    ));
     let name = Ok(Some("S00001".to_owned()));
-    assert_eq!((draft.advance(&created(&small(1))).await, &orders(&odoo)[0]["state"]), (name.clone(), &json!("draft")));
+    assert_eq!(
+        (
+            draft.advance(&created(&small(1))).await,
+            &orders(&odoo)[0]["state"]
+        ),
+        (name.clone(), &json!("draft"))
+    );
     odoo.script("sale.order/action_confirm", &[Action::Reject]);
     let stopped = gateway.advance(&created(&small(1))).await;
     let said = "the ERP has the sale (S00001) and does not confirm it: Nein.".to_owned();
     assert_eq!(stopped, Err(Failure::Conflict(said)));
     odoo.script("sale.order/action_confirm", &[Action::ExecuteThenCut]);
-    assert!(matches!(gateway.advance(&created(&small(1))).await, Err(Failure::Unknown(_))));
-    assert_eq!((gateway.advance(&created(&small(1))).await, &orders(&odoo)[0]["state"]), (name, &json!("sale")));
-    assert_eq!(odoo.requests("sale.order/action_confirm"), 2, "what is confirmed is not confirmed again");
+    assert!(matches!(
+        gateway.advance(&created(&small(1))).await,
+        Err(Failure::Unknown(_))
+    ));
+    assert_eq!(
+        (
+            gateway.advance(&created(&small(1))).await,
+            &orders(&odoo)[0]["state"]
+        ),
+        (name, &json!("sale"))
+    );
+    assert_eq!(
+        odoo.requests("sale.order/action_confirm"),
+        2,
+        "what is confirmed is not confirmed again"
+    );
     odoo.with(|odoo| odoo.orders[0]["state"] = json!("cancel"));
     let said = "the sale S00001 was cancelled in the ERP".to_owned();
-    assert_eq!(gateway.advance(&created(&small(1))).await, Err(Failure::Conflict(said.clone())));
-    assert_eq!(gateway.find(&created(&small(1))).await, Err(Failure::Conflict(said)), "a comparison sees it, too");
+    assert_eq!(
+        gateway.advance(&created(&small(1))).await,
+        Err(Failure::Conflict(said.clone()))
+    );
+    assert_eq!(
+        gateway.find(&created(&small(1))).await,
+        Err(Failure::Conflict(said)),
+        "a comparison sees it, too"
+    );
 }
 
 #[actix_web::test]
 async fn shipped_or_invoiced_sale_is_not_cancelled() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
-    gateway.send(&created(&small(2))).await.expect("it is taken");
-    gateway.advance(&created(&small(2))).await.expect("it is confirmed");
+    gateway
+        .send(&created(&small(2)))
+        .await
+        .expect("it is taken");
+    gateway
+        .advance(&created(&small(2)))
+        .await
+        .expect("it is confirmed");
     let cancel = delivery(MessageType::OrderCancelled, "web/1", &Value::Null);
     for (field, value, usual, why) in [
-        ("delivery_status", json!("partial"), json!("pending"), "on its way to the customer"),
-        ("delivery_status", json!("full"), json!("pending"), "on its way to the customer"),
+        (
+            "delivery_status",
+            json!("partial"),
+            json!("pending"),
+            "on its way to the customer",
+        ),
+        (
+            "delivery_status",
+            json!("full"),
+            json!("pending"),
+            "on its way to the customer",
+        ),
         ("invoice_status", json!("invoiced"), json!("no"), "invoiced"),
         ("invoice_ids", json!([7]), json!([]), "invoiced"),
     ] {
         odoo.with(|odoo| odoo.orders[0][field] = value);
         let said = format!("the sale S00001 is {why} in the ERP");
-        assert_eq!(gateway.send(&cancel).await, Err(Failure::Rejected(said)), "{field}");
+        assert_eq!(
+            gateway.send(&cancel).await,
+            Err(Failure::Rejected(said)),
+            "{field}"
+        );
         odoo.with(|odoo| odoo.orders[0][field] = usual);
     }
-    assert_eq!((odoo.requests("sale.order/action_cancel"), &orders(&odoo)[0]["state"]), (0, &json!("sale")));
+    assert_eq!(
+        (
+            odoo.requests("sale.order/action_cancel"),
+            &orders(&odoo)[0]["state"]
+        ),
+        (0, &json!("sale"))
+    );
     odoo.script("sale.order/action_cancel", &[Action::Reject]);
     let said = "the ERP did not cancel the sale S00001: Nein.".to_owned();
     assert_eq!(gateway.send(&cancel).await, Err(Failure::Rejected(said)));
@@ -222,17 +384,31 @@ async fn shipped_or_invoiced_sale_is_not_cancelled() {
 async fn a_payment_is_noted_once() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
-    gateway.send(&created(&small(2))).await.expect("it is taken");
-    let paid = json!({"paymentId": "pay_1", "amount": "19", "currency": "EUR", "method": "<b>card"});
+    gateway
+        .send(&created(&small(2)))
+        .await
+        .expect("it is taken");
+    let paid =
+        json!({"paymentId": "pay_1", "amount": "19", "currency": "EUR", "method": "<b>card"});
     let payment = delivery(MessageType::PaymentReceived, "web/1", &paid);
     assert_eq!(gateway.find(&payment).await, Ok(None));
     odoo.script("sale.order/message_post", &[Action::ExecuteThenCut]);
-    assert!(matches!(gateway.send(&payment).await, Err(Failure::Unknown(_))));
-    assert!(gateway.find(&payment).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
+    assert!(matches!(
+        gateway.send(&payment).await,
+        Err(Failure::Unknown(_))
+    ));
+    assert!(
+        gateway
+            .find(&payment)
+            .await
+            .is_ok_and(|found| found.is_some_and(|taken| taken.before))
+    );
     assert!(gateway.send(&payment).await.is_ok_and(|taken| taken.before));
-    let note =
-        "Payment received: 19 EUR<br>Method: &lt;b&gt;card<br>Payment: pay_1<br>Message: msg_payment.received_web/1";
-    assert_eq!(odoo.with(|odoo| odoo.notes.clone()), [json!({"id": 1, "res_id": 1, "body": note})]);
+    let note = "Payment received: 19 EUR<br>Method: &lt;b&gt;card<br>Payment: pay_1<br>Message: msg_payment.received_web/1";
+    assert_eq!(
+        odoo.with(|odoo| odoo.notes.clone()),
+        [json!({"id": 1, "res_id": 1, "body": note})]
+    );
 }
 
 const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"2026-1","placedAt":"2026-03-02T00:30:00+01:00",
@@ -248,9 +424,14 @@ const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"
 #[actix_web::test]
 async fn an_order_becomes_this_import() {
     let odoo = FakeOdoo::start();
-    let gateway =
-        sales::gateway(&connection(&odoo, r#"{"database":"shop","taxes":{"19":16},"skus":{"shipping":"SHIP"}}"#));
-    gateway.send(&created(&serde_json::from_str(RICH).expect("JSON"))).await.expect("it can be said in Odoo");
+    let gateway = sales::gateway(&connection(
+        &odoo,
+        r#"{"database":"shop","taxes":{"19":16},"skus":{"shipping":"SHIP"}}"#,
+    ));
+    gateway
+        .send(&created(&serde_json::from_str(RICH).expect("JSON")))
+        .await
+        .expect("it can be said in Odoo");
     let sent = orders(&odoo)[0]["sent"].clone();
     let own: Vec<(&str, &str)> = sent[0]
         .as_object()
@@ -277,10 +458,24 @@ async fn an_order_becomes_this_import() {
             ),
         ]
     );
-    let columns = ["product_id/.id", "name", "product_uom_qty", "price_unit", "discount", "tax_ids/.id"];
+    let columns = [
+        "product_id/.id",
+        "name",
+        "product_uom_qty",
+        "price_unit",
+        "discount",
+        "tax_ids/.id",
+    ];
     let lines: Vec<Vec<&str>> = (0..4)
         .map(|line| {
-            columns.iter().map(|column| sent[1][line][format!("order_line/{column}")].as_str().unwrap_or("-")).collect()
+            columns
+                .iter()
+                .map(|column| {
+                    sent[1][line][format!("order_line/{column}")]
+                        .as_str()
+                        .unwrap_or("-")
+                })
+                .collect()
         })
         .collect();
     assert_eq!(
@@ -299,9 +494,18 @@ async fn unmappable_line_is_rejected_without_side_effects() {
     let odoo = FakeOdoo::start();
     let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop"}"#));
     for (line, said) in [
-        (json!({"sku": "NOPE", "qty": 1}), "unknown SKU NOPE: the ERP has no product with this code"),
-        (json!({"sku": "TWICE", "qty": 1}), "the ERP has 2 products with the code TWICE"),
-        (json!({"name": "Something", "qty": 1}), "the ERP requires a product on every line; give it a SKU"),
+        (
+            json!({"sku": "NOPE", "qty": 1}),
+            "unknown SKU NOPE: the ERP has no product with this code",
+        ),
+        (
+            json!({"sku": "TWICE", "qty": 1}),
+            "the ERP has 2 products with the code TWICE",
+        ),
+        (
+            json!({"name": "Something", "qty": 1}),
+            "the ERP requires a product on every line; give it a SKU",
+        ),
         (
             json!({"kind": "gift_card", "name": "G", "qty": 1}),
             "the ERP requires a product on every line; map such lines at the desk, or set --gift-card-sku",
@@ -315,34 +519,57 @@ async fn unmappable_line_is_rejected_without_side_effects() {
             json!({"sku": "ABC", "qty": 1, "unit": "KGM", "unitPrice": 1}),
             "its unit is KGM, and the ERP sells it in 'Units'; if the two are the same, map it with --unit KGM=1",
         ),
-        (json!({"sku": "ABC", "qty": 1}), "it has no price, and other lines have one"),
+        (
+            json!({"sku": "ABC", "qty": 1}),
+            "it has no price, and other lines have one",
+        ),
         (
             json!({"sku": "ABC", "qty": 1, "unitPrice": 1, "taxes": [{"rate": 23}]}),
             "the ERP has no tax of 23 % on sales; create it there",
         ),
     ] {
-        let order =
-            json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "unitPrice": "1"}, line]});
+        let order = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "unitPrice": "1"}, line]});
         let failure = gateway.send(&created(&order)).await.expect_err(said);
-        assert_eq!((name_of(&failure), failure.to_string()), ("refused", format!("item 2: {said}")));
+        assert_eq!(
+            (name_of(&failure), failure.to_string()),
+            ("refused", format!("item 2: {said}"))
+        );
     }
     // In their own units, and with all of Odoo's decimals.
     let units = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "COFFEE", "qty": 500, "unit": "GRM", "total": "10"},
         {"sku": "COFFEE", "qty": "0.333", "unit": "KGM", "total": "6.66"}, {"sku": "WORK", "qty": "1.5", "unit": "HUR", "total": "90"}]});
     let sent = delivery(MessageType::OrderCreated, "web/units", &units);
     gateway.send(&sent).await.expect("it can be said in Odoo");
-    let sold = orders(&odoo)[0]["sent"][1].as_array().cloned().unwrap_or_default();
-    let cell =
-        |line: &Value, column: &str| line[format!("order_line/{column}")].as_str().unwrap_or_default().to_owned();
-    let sold: Vec<_> = sold.iter().map(|line| (cell(line, "product_uom_qty"), cell(line, "price_unit"))).collect();
+    let sold = orders(&odoo)[0]["sent"][1]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+    let cell = |line: &Value, column: &str| {
+        line[format!("order_line/{column}")]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let sold: Vec<_> = sold
+        .iter()
+        .map(|line| (cell(line, "product_uom_qty"), cell(line, "price_unit")))
+        .collect();
     assert_eq!(
         sold,
-        [("0.5", "20"), ("0.333", "20"), ("1.5", "60")].map(|(qty, price)| (qty.to_owned(), price.to_owned()))
+        [("0.5", "20"), ("0.333", "20"), ("1.5", "60")]
+            .map(|(qty, price)| (qty.to_owned(), price.to_owned()))
     );
-    let foreign = json!({"customerId": "c", "currency": "CZK", "items": [{"sku": "ABC", "qty": 1}]});
+    let foreign =
+        json!({"customerId": "c", "currency": "CZK", "items": [{"sku": "ABC", "qty": 1}]});
     let said = "the ERP has no price list in CZK".to_owned();
-    assert_eq!(gateway.send(&created(&foreign)).await, Err(Failure::Rejected(said)));
-    assert_eq!(odoo.with(|odoo| (odoo.orders.len(), odoo.partners.len())), (1, 1));
+    assert_eq!(
+        gateway.send(&created(&foreign)).await,
+        Err(Failure::Rejected(said))
+    );
+    assert_eq!(
+        odoo.with(|odoo| (odoo.orders.len(), odoo.partners.len())),
+        (1, 1)
+    );
 }
 
 on_either_database! {

@@ -10,7 +10,8 @@ use serde_json::json;
 
 use support::erp::{FakeErp, Request, Step, http_response, read};
 use support::relay::{
-    ManualRelay, create, end_settle_window, make_due, operation, order, outcomes, remote, set, shop_with,
+    ManualRelay, create, end_settle_window, make_due, operation, order, outcomes, remote, set,
+    shop_with,
 };
 use support::world::{TENANT, World, on_either_database};
 
@@ -24,10 +25,15 @@ fn cache(answers: Vec<(u16, &'static str, &'static str)>) -> (String, JoinHandle
     let serve = move |(status, headers, body)| {
         let (mut stream, _) = cache.accept().expect("the relay comes");
         let request = read(&mut stream).expect("it asks");
-        stream.write_all(http_response(status, headers, body).as_bytes()).expect("it waits");
+        stream
+            .write_all(http_response(status, headers, body).as_bytes())
+            .expect("it waits");
         request
     };
-    (url, std::thread::spawn(move || answers.into_iter().map(serve).collect()))
+    (
+        url,
+        std::thread::spawn(move || answers.into_iter().map(serve).collect()),
+    )
 }
 
 on_either_database! {

@@ -12,18 +12,29 @@ use support::world::{TENANT, World, on_either_database};
 const SOON: Duration = Duration::from_mins(3);
 
 async fn end_of(shop: &Caller, fault: Option<&str>) -> (Value, Value) {
-    let mut body = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR"});
+    let mut body =
+        json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR"});
     if let Some(fault) = fault {
         body["extensions"] = json!({"sandbox.fault": fault});
     }
-    let created = shop.post("/v1/orders", fault.unwrap_or("none"), &body).await.expect(201).json();
-    let (order_id, path) = (created["orderId"].clone(), created["links"]["operation"].clone());
+    let created = shop
+        .post("/v1/orders", fault.unwrap_or("none"), &body)
+        .await
+        .expect(201)
+        .json();
+    let (order_id, path) = (
+        created["orderId"].clone(),
+        created["links"]["operation"].clone(),
+    );
     let path = path.as_str().expect("a path").to_owned();
     let done = eventually(SOON, "the operation is final", async || {
         let operation = shop.get(&path).await.expect(200).json();
         operation["completedAt"].is_string().then_some(operation)
     });
-    (done.await, order(shop, order_id.as_str().expect("an id")).await)
+    (
+        done.await,
+        order(shop, order_id.as_str().expect("an id")).await,
+    )
 }
 
 on_either_database! {

@@ -29,16 +29,32 @@ async fn a_sale_and_its_refund_get_their_own_day_in_the_shops_time_zone() {
     let gateway = gateway(&tryton, r#"{"webShop":1,"timeZone":"Pacific/Honolulu"}"#);
     let order = json!({"customerId": "c", "currency": "EUR", "placedAt": "2026-02-21T08:00:00Z",
         "items": [{"sku": "ABC", "qty": 1, "unitPrice": "10", "taxes": [{"rate": 0}]}]});
-    gateway.send(&delivery(MessageType::OrderCreated, "web/1", &order)).await.unwrap();
+    gateway
+        .send(&delivery(MessageType::OrderCreated, "web/1", &order))
+        .await
+        .unwrap();
     let refund = json!({"refundId": "ref_1", "orderId": "ord_1", "amount": "4", "currency": "EUR"});
-    gateway.send(&sales::refund("web/1", &order, &refund)).await.unwrap();
-    let days: Vec<Value> = tryton.sales().iter().map(|sale| sale["sale_date"]["day"].clone()).collect();
+    gateway
+        .send(&sales::refund("web/1", &order, &refund))
+        .await
+        .unwrap();
+    let days: Vec<Value> = tryton
+        .sales()
+        .iter()
+        .map(|sale| sale["sale_date"]["day"].clone())
+        .collect();
     assert_eq!(days, [20, 1]);
 }
 
 #[actix_web::test]
 async fn responses_are_classified_at_each_step() {
-    let asked = ["GET sale.sale", "GET 1", "GET product.product", "GET party.party", "GET currency.currency"];
+    let asked = [
+        "GET sale.sale",
+        "GET 1",
+        "GET product.product",
+        "GET party.party",
+        "GET currency.currency",
+    ];
     let questions = asked.into_iter().flat_map(|question| {
         [
             (question, Action::Page(401), "unauthorized"),
@@ -69,7 +85,11 @@ async fn responses_are_classified_at_each_step() {
         ("POST sale.sale", Action::Page(413), "unavailable"),
         ("POST sale.sale", Action::Page(421), "unavailable"),
         ("POST sale.sale", Action::Page(429), "unavailable"),
-        ("POST sale.sale", Action::Error(408, "a gateway"), "unavailable"),
+        (
+            "POST sale.sale",
+            Action::Error(408, "a gateway"),
+            "unavailable",
+        ),
         ("POST sale.sale", Action::Error(400, "a gateway"), "unknown"),
         ("POST sale.sale", Action::Page(400), "unknown"),
         ("POST sale.sale", Action::Page(500), "unknown"),
@@ -86,10 +106,24 @@ async fn responses_are_classified_at_each_step() {
         let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
         let failure = gateway.send(&sent).await.expect_err("the step fails");
         assert_eq!(name_of(&failure), meaning, "{request} {step:?}: {failure}");
-        assert!(tryton.requests("POST sale.sale") <= 1, "{request} {step:?}: nothing below the relay tries again");
-        let taken = gateway.send(&sent).await.unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
-        assert_eq!(taken.before, request == "POST sale.sale" && step == Action::ExecuteThenCut, "{request} {step:?}");
-        assert_eq!((tryton.sales().len(), tryton.parties().len()), (1, 1), "{request} {step:?}");
+        assert!(
+            tryton.requests("POST sale.sale") <= 1,
+            "{request} {step:?}: nothing below the relay tries again"
+        );
+        let taken = gateway
+            .send(&sent)
+            .await
+            .unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
+        assert_eq!(
+            taken.before,
+            request == "POST sale.sale" && step == Action::ExecuteThenCut,
+            "{request} {step:?}"
+        );
+        assert_eq!(
+            (tryton.sales().len(), tryton.parties().len()),
+            (1, 1),
+            "{request} {step:?}"
+        );
     }
 }
 
@@ -104,11 +138,17 @@ async fn unique_violation_counts_as_already_delivered() {
     tryton.script("GET sale.sale", &[Action::NotFound]);
     let again = gateway.send(&sent).await.expect("it is there");
     assert!(again.before);
-    assert_eq!((tryton.sales().len(), tryton.requests("POST sale.sale")), (1, 2));
+    assert_eq!(
+        (tryton.sales().len(), tryton.requests("POST sale.sale")),
+        (1, 2)
+    );
     // A look that fails after the rejection says nothing against the order, and nothing for it.
     tryton.script("GET sale.sale", &[Action::NotFound, Action::Cut]);
     let unsure = gateway.send(&sent).await;
-    assert!(matches!(unsure, Err(Failure::NotDelivered(_))), "{unsure:?}");
+    assert!(
+        matches!(unsure, Err(Failure::NotDelivered(_))),
+        "{unsure:?}"
+    );
 }
 
 #[actix_web::test]
@@ -116,9 +156,18 @@ async fn catalogue_is_refetched_after_a_rejection() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
     tryton.script("POST sale.sale", &[Action::Execute, Action::Reject]);
-    for (reference, expected) in [("web/1", (true, 1)), ("web/2", (false, 1)), ("web/2", (true, 2))] {
-        let told = gateway.send(&delivery(MessageType::OrderCreated, reference, &small(2))).await;
-        assert_eq!((told.is_ok(), tryton.requests("GET product.product")), expected);
+    for (reference, expected) in [
+        ("web/1", (true, 1)),
+        ("web/2", (false, 1)),
+        ("web/2", (true, 2)),
+    ] {
+        let told = gateway
+            .send(&delivery(MessageType::OrderCreated, reference, &small(2)))
+            .await;
+        assert_eq!(
+            (told.is_ok(), tryton.requests("GET product.product")),
+            expected
+        );
     }
 }
 
@@ -129,7 +178,10 @@ async fn missing_permission_does_not_reject_the_order() {
     let gateway = gateway(&tryton, OPTIONS);
     let said = "the API user may not create sale.sale; add the group Sales to it".to_owned();
     let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
-    assert_eq!(gateway.ping(sent.now).await, Err(Failure::Misconfigured(said.clone())));
+    assert_eq!(
+        gateway.ping(sent.now).await,
+        Err(Failure::Misconfigured(said.clone()))
+    );
     assert_eq!(gateway.send(&sent).await, Err(Failure::Misconfigured(said)));
 }
 
@@ -139,33 +191,59 @@ async fn different_sale_with_our_reference_is_a_conflict() {
     let gateway = gateway(&tryton, OPTIONS);
     let two_lines = json!({"customerId": "cus_1", "currency": "EUR",
         "items": [{"sku": "ABC", "qty": 1, "total": "10"}, {"sku": "TEE", "qty": 1, "total": "5"}]});
-    gateway.send(&delivery(MessageType::OrderCreated, "web/1", &two_lines)).await.expect("it is taken");
+    gateway
+        .send(&delivery(MessageType::OrderCreated, "web/1", &two_lines))
+        .await
+        .expect("it is taken");
     let dearer = json!({"customerId": "cus_1", "currency": "EUR",
         "items": [{"sku": "ABC", "qty": 1, "total": "10"}, {"sku": "TEE", "qty": 1, "total": "5.13"}]});
-    for (other, difference) in [(small(2), "2 lines, ours are 1"), (dearer, "a total of 15, ours is 15.13")] {
+    for (other, difference) in [
+        (small(2), "2 lines, ours are 1"),
+        (dearer, "a total of 15, ours is 15.13"),
+    ] {
         let sent = delivery(MessageType::OrderCreated, "web/1", &other);
-        for failure in [gateway.send(&sent).await.map(drop), gateway.find(&sent).await.map(drop)] {
-            let Err(Failure::Conflict(said)) = failure else { panic!("{failure:?}") };
+        for failure in [
+            gateway.send(&sent).await.map(drop),
+            gateway.find(&sent).await.map(drop),
+        ] {
+            let Err(Failure::Conflict(said)) = failure else {
+                panic!("{failure:?}")
+            };
             assert!(said.contains(difference), "{said}");
         }
     }
     tryton.change(0, "currency", json!({"id": 2, "code": "USD"}));
-    let failure = gateway.find(&delivery(MessageType::OrderCreated, "web/1", &two_lines)).await;
-    assert_eq!(failure, Err(Failure::Conflict("the ERP's sale (id 1) has currency USD, ours is EUR".to_owned())));
+    let failure = gateway
+        .find(&delivery(MessageType::OrderCreated, "web/1", &two_lines))
+        .await;
+    assert_eq!(
+        failure,
+        Err(Failure::Conflict(
+            "the ERP's sale (id 1) has currency USD, ours is EUR".to_owned()
+        ))
+    );
 }
 
 #[actix_web::test]
 async fn sale_advances_to_its_target_or_reports_why_not() {
     for (options, state, number) in [
         (r#"{"webShop":1,"target":"draft"}"#, "draft", Some("id 1")),
-        (r#"{"webShop":1,"target":"quotation"}"#, "quotation", Some("S1")),
+        (
+            r#"{"webShop":1,"target":"quotation"}"#,
+            "quotation",
+            Some("S1"),
+        ),
         (OPTIONS, "processing", Some("S1")),
     ] {
         let tryton = FakeTryton::start();
         let gateway = gateway(&tryton, options);
         let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
         gateway.send(&sent).await.expect("it is taken");
-        assert_eq!(gateway.advance(&sent).await, Ok(number.map(str::to_owned)), "{options}");
+        assert_eq!(
+            gateway.advance(&sent).await,
+            Ok(number.map(str::to_owned)),
+            "{options}"
+        );
         assert_eq!(tryton.sales()[0]["state"], state, "{options}");
     }
     let tryton = FakeTryton::start();
@@ -178,14 +256,23 @@ async fn sale_advances_to_its_target_or_reports_why_not() {
     assert_eq!(stopped, Err(Failure::Conflict(said.to_owned())));
     // A proxy says this during a deploy.
     tryton.script("POST quote", &[Action::Page(404)]);
-    assert!(matches!(gateway.advance(&sent).await, Err(Failure::NotDelivered(_))));
+    assert!(matches!(
+        gateway.advance(&sent).await,
+        Err(Failure::NotDelivered(_))
+    ));
     // A lost answer to a button is an unknown outcome; the next look sees how far it came.
     tryton.script("POST quote", &[Action::ExecuteThenCut]);
-    assert!(matches!(gateway.advance(&sent).await, Err(Failure::Unknown(_))));
+    assert!(matches!(
+        gateway.advance(&sent).await,
+        Err(Failure::Unknown(_))
+    ));
     assert_eq!(gateway.advance(&sent).await, Ok(Some("S1".to_owned())));
     // Somebody else pressed the button between the look and us.
     tryton.change(0, "state", json!("cancelled"));
-    assert!(matches!(gateway.advance(&sent).await, Err(Failure::Conflict(_))));
+    assert!(matches!(
+        gateway.advance(&sent).await,
+        Err(Failure::Conflict(_))
+    ));
 }
 
 #[actix_web::test]
@@ -197,12 +284,22 @@ async fn price_precision_error_becomes_a_rounding_line() {
     let sent = delivery(MessageType::OrderCreated, "web/1", &order);
     gateway.send(&sent).await.expect("it is taken");
     tryton.script("PUT 1", &[Action::ExecuteThenCut]);
-    assert!(matches!(gateway.advance(&sent).await, Err(Failure::Unknown(_))));
+    assert!(matches!(
+        gateway.advance(&sent).await,
+        Err(Failure::Unknown(_))
+    ));
     gateway.advance(&sent).await.expect("it is confirmed");
     let sale = &tryton.sales()[0];
-    assert_eq!((&sale["total_amount"]["decimal"], &sale["state"]), (&json!("297.00"), &json!("processing")));
-    let lines: Vec<_> =
-        sale["sent_lines"].as_array().into_iter().flatten().map(|line| &line["unit_price"]["decimal"]).collect();
+    assert_eq!(
+        (&sale["total_amount"]["decimal"], &sale["state"]),
+        (&json!("297.00"), &json!("processing"))
+    );
+    let lines: Vec<_> = sale["sent_lines"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|line| &line["unit_price"]["decimal"])
+        .collect();
     assert_eq!(lines, ["0.8319", "0.01"]);
 }
 
@@ -219,19 +316,42 @@ async fn refund_creates_one_negative_sale() {
     for lost in ["POST sale.sale", "POST quote", "POST confirm"] {
         assert_eq!(gateway.find(&back).await, Ok(None), "{lost}");
         tryton.script(lost, &[Action::ExecuteThenCut]);
-        assert!(matches!(gateway.send(&back).await, Err(Failure::Unknown(_))), "{lost}");
+        assert!(
+            matches!(gateway.send(&back).await, Err(Failure::Unknown(_))),
+            "{lost}"
+        );
     }
-    assert!(gateway.find(&back).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
+    assert!(
+        gateway
+            .find(&back)
+            .await
+            .is_ok_and(|found| found.is_some_and(|taken| taken.before))
+    );
     let sale = tryton.sales().pop().expect("it is there");
     assert_eq!(
         (tryton.sales().len(), &sale["origin"], &sale["web_id"]),
         (2, &json!("sale.sale,1"), &json!("refund:ref_1"))
     );
-    assert_eq!((&sale["total_amount"]["decimal"], &sale["party"]), (&json!("-19.99"), &tryton.sales()[0]["party"]));
-    assert_eq!(sale["sent_lines"][0]["product"], Value::Null, "nothing comes back into the stock by itself");
+    assert_eq!(
+        (&sale["total_amount"]["decimal"], &sale["party"]),
+        (&json!("-19.99"), &tryton.sales()[0]["party"])
+    );
+    assert_eq!(
+        sale["sent_lines"][0]["product"],
+        Value::Null,
+        "nothing comes back into the stock by itself"
+    );
     // A comparison does not take it for an order.
-    let Ok(Listing::Page { orders, .. }) = gateway.list(sent.now, None).await else { panic!("it can list") };
-    assert_eq!(orders.iter().map(|order| order.reference.as_str()).collect::<Vec<_>>(), ["web/1"]);
+    let Ok(Listing::Page { orders, .. }) = gateway.list(sent.now, None).await else {
+        panic!("it can list")
+    };
+    assert_eq!(
+        orders
+            .iter()
+            .map(|order| order.reference.as_str())
+            .collect::<Vec<_>>(),
+        ["web/1"]
+    );
 }
 
 #[actix_web::test]
@@ -239,15 +359,26 @@ async fn late_cancellation_is_rejected_and_payment_is_noted_once() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
     let cancel = |reference| delivery(MessageType::OrderCancelled, reference, &Value::Null);
-    assert_eq!(gateway.send(&cancel("web/1")).await, Ok(Receipt::NOTHING_TO_CANCEL));
+    assert_eq!(
+        gateway.send(&cancel("web/1")).await,
+        Ok(Receipt::NOTHING_TO_CANCEL)
+    );
     let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
     gateway.send(&sent).await.expect("it is taken");
     let paid = json!({"paymentId": "pay_1", "amount": "19", "currency": "EUR", "method": "card"});
     let payment = delivery(MessageType::PaymentReceived, "web/1", &paid);
     assert_eq!(gateway.find(&payment).await, Ok(None));
     tryton.script("POST ir.note", &[Action::ExecuteThenCut]);
-    assert!(matches!(gateway.send(&payment).await, Err(Failure::Unknown(_))));
-    assert!(gateway.find(&payment).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
+    assert!(matches!(
+        gateway.send(&payment).await,
+        Err(Failure::Unknown(_))
+    ));
+    assert!(
+        gateway
+            .find(&payment)
+            .await
+            .is_ok_and(|found| found.is_some_and(|taken| taken.before))
+    );
     assert!(gateway.send(&payment).await.is_ok_and(|taken| taken.before));
     // It reads, and its commits hang: the first request for another payment may be among them.
     tryton.script("PUT 1", &[Action::Cut, Action::Page(403)]);
@@ -257,20 +388,43 @@ async fn late_cancellation_is_rejected_and_payment_is_noted_once() {
         &json!({"paymentId": "pay_2", "amount": "1", "currency": "EUR", "method": "card"}),
     );
     (again.number, again.message_id, again.settled_at) = (2, "msg_2".to_owned(), Some(again.now));
-    assert!(matches!(gateway.send(&again).await, Err(Failure::NotDelivered(_))));
+    assert!(matches!(
+        gateway.send(&again).await,
+        Err(Failure::NotDelivered(_))
+    ));
     assert_eq!(tryton.notes().len(), 1);
-    assert_eq!((gateway.send(&again).await.is_ok(), tryton.notes().len()), (true, 2), "a proxy may forbid PUT");
+    assert_eq!(
+        (gateway.send(&again).await.is_ok(), tryton.notes().len()),
+        (true, 2),
+        "a proxy may forbid PUT"
+    );
     gateway.advance(&sent).await.expect("it is confirmed");
     let too_late = gateway.send(&cancel("web/1")).await;
-    assert_eq!(too_late, Err(Failure::Rejected("the sale S1 is processing in the ERP".to_owned())));
+    assert_eq!(
+        too_late,
+        Err(Failure::Rejected(
+            "the sale S1 is processing in the ERP".to_owned()
+        ))
+    );
     // Staff confirm it concurrently: Tryton rejects the cancellation, and the state shows why.
-    gateway.send(&delivery(MessageType::OrderCreated, "web/2", &small(2))).await.expect("it is taken");
+    gateway
+        .send(&delivery(MessageType::OrderCreated, "web/2", &small(2)))
+        .await
+        .expect("it is taken");
     tryton.script("POST cancel", &[Action::Reject]);
     let rejected = gateway.send(&cancel("web/2")).await;
-    assert_eq!(rejected, Err(Failure::Rejected("the sale id 2 is draft in the ERP: Nein.".to_owned())));
+    assert_eq!(
+        rejected,
+        Err(Failure::Rejected(
+            "the sale id 2 is draft in the ERP: Nein.".to_owned()
+        ))
+    );
     // A page before Tryton says "not found" of a sale that is there.
     tryton.script("POST cancel", &[Action::Page(404)]);
-    assert!(matches!(gateway.send(&cancel("web/2")).await, Err(Failure::NotDelivered(_))));
+    assert!(matches!(
+        gateway.send(&cancel("web/2")).await,
+        Err(Failure::NotDelivered(_))
+    ));
     assert_eq!(gateway.send(&cancel("web/2")).await, Ok(Receipt::CANCELLED));
 }
 
@@ -291,15 +445,39 @@ async fn parties_and_addresses_are_created_once() {
     ];
     for (number, body) in orders.iter().enumerate() {
         let sent = delivery(MessageType::OrderCreated, &format!("web/{number}"), body);
-        gateway.send(&sent).await.unwrap_or_else(|failure| panic!("{number}: {failure}"));
+        gateway
+            .send(&sent)
+            .await
+            .unwrap_or_else(|failure| panic!("{number}: {failure}"));
     }
     let parties = tryton.parties();
-    let seen: Vec<(&Value, usize)> =
-        parties.iter().map(|party| (&party["code"], party["addresses"].as_array().map_or(0, Vec::len))).collect();
-    assert_eq!(seen, [(&json!("1-C-web/1"), 2), (&json!("1-C-web/2%2F3"), 1), (&json!("1-G-web/4"), 1)]);
-    let places: Vec<Value> = tryton.sales().iter().map(|sale| sale["shipment_address"].clone()).collect();
+    let seen: Vec<(&Value, usize)> = parties
+        .iter()
+        .map(|party| {
+            (
+                &party["code"],
+                party["addresses"].as_array().map_or(0, Vec::len),
+            )
+        })
+        .collect();
+    assert_eq!(
+        seen,
+        [
+            (&json!("1-C-web/1"), 2),
+            (&json!("1-C-web/2%2F3"), 1),
+            (&json!("1-G-web/4"), 1)
+        ]
+    );
+    let places: Vec<Value> = tryton
+        .sales()
+        .iter()
+        .map(|sale| sale["shipment_address"].clone())
+        .collect();
     assert_eq!(places, [101, 101, 102, 201, 301].map(|id| json!(id)));
-    assert_eq!(parties[0]["addresses"][0]["street_unstructured"], "Weg 1\nHof");
+    assert_eq!(
+        parties[0]["addresses"][0]["street_unstructured"],
+        "Weg 1\nHof"
+    );
 }
 
 /// Connects the tenant to this Tryton.
@@ -313,12 +491,19 @@ fn connect(world: &World, tryton: &FakeTryton) -> ManualRelay {
 /// for the ERP.
 fn age(world: &World) -> Value {
     let long = format!(r#""note":"{}","priority":"high""#, "x".repeat(6_000));
-    for (table, column) in [("orders", "document"), ("order_lines", "document"), ("outbox", "payload")] {
+    for (table, column) in [
+        ("orders", "document"),
+        ("order_lines", "document"),
+        ("outbox", "payload"),
+    ] {
         world.database().execute(&format!(
             r#"UPDATE {table} SET {column} = REPLACE(REPLACE({column}, '"note":"-"', '{long}'), ',"value":"-"', '')"#
         ));
     }
-    let payload = world.rows("SELECT payload FROM outbox")[0]["payload"].as_str().expect("a text").to_owned();
+    let payload = world.rows("SELECT payload FROM outbox")[0]["payload"]
+        .as_str()
+        .expect("a text")
+        .to_owned();
     serde_json::from_str::<Value>(&payload).expect("a message is JSON")["order"].clone()
 }
 

@@ -26,7 +26,10 @@ use support::world::{TENANT, World, on_both_databases, on_postgres};
 const SHOPS: usize = 4;
 
 fn text(output: &Output) -> String {
-    let (said, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let (said, errors) = (
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr),
+    );
     assert!(output.status.success(), "{said}{errors}");
     said.into_owned()
 }
@@ -44,10 +47,20 @@ fn copy_and_restore(url: &str, home: &Path) -> Database {
     let programs = find_programs().expect("the tests run on it");
     let restored = Database::empty(Dialect::Postgres);
     let run = |program: &str, url: &str, arguments: &[&str]| {
-        text(&Command::new(programs.join(program)).arg(url).args(arguments).output().expect("it comes with the server"))
+        text(
+            &Command::new(programs.join(program))
+                .arg(url)
+                .args(arguments)
+                .output()
+                .expect("it comes with the server"),
+        )
     };
     run("pg_dump", url, &["--file", file]);
-    run("psql", restored.url(), &["--quiet", "--set=ON_ERROR_STOP=1", "--file", file]);
+    run(
+        "psql",
+        restored.url(),
+        &["--quiet", "--set=ON_ERROR_STOP=1", "--file", file],
+    );
     text(&process::run(restored.url(), &["restored"], &[]));
     restored
 }
@@ -193,29 +206,78 @@ on_both_databases! {
 
 #[test]
 fn restore_keeps_the_old_database_and_rejects_invalid_backups() {
-    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let (database, home) = (
+        Database::migrated(Dialect::Sqlite),
+        TempDir::new().expect("a directory"),
+    );
     let file = home.path().join("copy");
     let file = file.to_str().expect("the name is ASCII");
     let run = |arguments: &[&str]| process::run(database.url(), arguments, &[]);
-    text(&run(&["key", "add", "--tenant", "acme", "--client", "shop", "--scopes", "orders:read"]));
+    text(&run(&[
+        "key",
+        "add",
+        "--tenant",
+        "acme",
+        "--client",
+        "shop",
+        "--scopes",
+        "orders:read",
+    ]));
     text(&run(&["backup", file]));
     let again = run(&["backup", file]);
-    assert!(String::from_utf8_lossy(&again.stderr).contains("already exists"), "{again:?}");
+    assert!(
+        String::from_utf8_lossy(&again.stderr).contains("already exists"),
+        "{again:?}"
+    );
 
-    text(&run(&["key", "add", "--tenant", "late", "--client", "shop", "--scopes", "orders:read"]));
+    text(&run(&[
+        "key",
+        "add",
+        "--tenant",
+        "late",
+        "--client",
+        "shop",
+        "--scopes",
+        "orders:read",
+    ]));
     let said = text(&run(&["restore", file]));
-    assert!(said.contains("If an ERP or mail server has moved since the backup"), "{said}");
-    assert_eq!(database.rows("SELECT tenant_id FROM tenants"), [json!({"tenant_id": "acme"})]);
-    let old =
-        said.lines().find_map(|line| line.strip_prefix("the previous database was moved to ")).expect("it says so");
-    assert_eq!(Database::guest(&format!("sqlite://{old}")).count("tenants"), 2);
+    assert!(
+        said.contains("If an ERP or mail server has moved since the backup"),
+        "{said}"
+    );
+    assert_eq!(
+        database.rows("SELECT tenant_id FROM tenants"),
+        [json!({"tenant_id": "acme"})]
+    );
+    let old = said
+        .lines()
+        .find_map(|line| line.strip_prefix("the previous database was moved to "))
+        .expect("it says so");
+    assert_eq!(
+        Database::guest(&format!("sqlite://{old}")).count("tenants"),
+        2
+    );
 
     let broken = home.path().join("broken");
-    std::fs::write(&broken, "this is no database, however long the text may be").expect("the directory is writable");
+    std::fs::write(&broken, "this is no database, however long the text may be")
+        .expect("the directory is writable");
     let rejected = run(&["restore", broken.to_str().expect("the name is ASCII")]);
-    assert!(String::from_utf8_lossy(&rejected.stderr).contains("not a valid backup"), "{rejected:?}");
-    assert_eq!(database.count("tenants"), 1, "a rejected copy changes nothing");
-    assert!(!Path::new(&format!("{}.restoring", database.url().trim_start_matches("sqlite://"))).exists());
+    assert!(
+        String::from_utf8_lossy(&rejected.stderr).contains("not a valid backup"),
+        "{rejected:?}"
+    );
+    assert_eq!(
+        database.count("tenants"),
+        1,
+        "a rejected copy changes nothing"
+    );
+    assert!(
+        !Path::new(&format!(
+            "{}.restoring",
+            database.url().trim_start_matches("sqlite://")
+        ))
+        .exists()
+    );
 }
 
 #[test]
@@ -223,12 +285,18 @@ fn an_empty_database_does_not_count_as_restored() {
     let database = Database::empty(Dialect::Postgres);
     let output = process::run(database.url(), &["restored"], &[]);
     assert!(!output.status.success());
-    assert!(String::from_utf8_lossy(&output.stderr).contains("the database is empty"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("the database is empty"),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn an_orphaned_wal_does_not_corrupt_the_restored_database() {
-    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let (database, home) = (
+        Database::migrated(Dialect::Sqlite),
+        TempDir::new().expect("a directory"),
+    );
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
     let file = file.to_str().expect("the name is ASCII");
     text(&process::run(database.url(), &["backup", file], &[]));
@@ -244,7 +312,10 @@ fn an_orphaned_wal_does_not_corrupt_the_restored_database() {
 
 #[test]
 fn a_database_that_was_not_closed_is_restored_with_its_journal() {
-    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let (database, home) = (
+        Database::migrated(Dialect::Sqlite),
+        TempDir::new().expect("a directory"),
+    );
     let _keeps_the_journal = process::Process::serve(database.url(), &[]);
     database.execute("INSERT INTO tenants (tenant_id) VALUES ('late')");
     let kept = home.path().join("kept").display().to_string();
@@ -254,44 +325,77 @@ fn a_database_that_was_not_closed_is_restored_with_its_journal() {
     }
     let url = format!("sqlite://{}", home.path().join("orders.db").display());
     let asked = process::run(&url, &["restore", &kept], &[]);
-    assert!(String::from_utf8_lossy(&asked.stderr).contains("add --with-journal"), "{asked:?}");
+    assert!(
+        String::from_utf8_lossy(&asked.stderr).contains("add --with-journal"),
+        "{asked:?}"
+    );
     assert!(!asked.status.success() && !home.path().join("orders.db").exists());
-    text(&process::run(&url, &["restore", "--with-journal", &kept], &[]));
+    text(&process::run(
+        &url,
+        &["restore", "--with-journal", &kept],
+        &[],
+    ));
     assert_eq!(Database::guest(&url).count("tenants"), 1);
 }
 
 #[test]
 fn an_incomplete_restore_never_becomes_the_database() {
-    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let (database, home) = (
+        Database::migrated(Dialect::Sqlite),
+        TempDir::new().expect("a directory"),
+    );
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
-    text(&process::run(database.url(), &["backup", file.to_str().expect("the name is ASCII")], &[]));
-    let restoring = Restore::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
+    text(&process::run(
+        database.url(),
+        &["backup", file.to_str().expect("the name is ASCII")],
+        &[],
+    ));
+    let restoring =
+        Restore::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
     let start = process::run(&format!("sqlite://{}", place.display()), &["migrate"], &[]);
-    assert!(String::from_utf8_lossy(&start.stderr).contains("was interrupted"), "{start:?}");
+    assert!(
+        String::from_utf8_lossy(&start.stderr).contains("was interrupted"),
+        "{start:?}"
+    );
     // As on a full volume.
-    std::fs::write(home.path().join("orders.db.restoring-wal"), "").expect("the directory is writable");
+    std::fs::write(home.path().join("orders.db.restoring-wal"), "")
+        .expect("the directory is writable");
     assert!(restoring.finish(chrono::NaiveDateTime::default()).is_err() && !place.exists());
 
     // The old database moves away, and the last of its files cannot follow.
-    std::fs::create_dir_all(home.path().join("orders.db.before-19700101T000000Z-shm/full")).expect("it is writable");
+    std::fs::create_dir_all(
+        home.path()
+            .join("orders.db.before-19700101T000000Z-shm/full"),
+    )
+    .expect("it is writable");
     for part in ["orders.db", "orders.db-shm"] {
         std::fs::write(home.path().join(part), "").expect("the directory is writable");
     }
-    let restoring = Restore::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
+    let restoring =
+        Restore::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
     assert!(restoring.finish(chrono::NaiveDateTime::default()).is_err());
     let start = process::run(&format!("sqlite://{}", place.display()), &["migrate"], &[]);
-    assert!(String::from_utf8_lossy(&start.stderr).contains("was interrupted"), "{start:?}");
+    assert!(
+        String::from_utf8_lossy(&start.stderr).contains("was interrupted"),
+        "{start:?}"
+    );
 }
 
 #[test]
 fn a_database_that_is_being_served_is_not_replaced() {
-    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let (database, home) = (
+        Database::migrated(Dialect::Sqlite),
+        TempDir::new().expect("a directory"),
+    );
     let file = home.path().join("copy");
     let file = file.to_str().expect("the name is ASCII");
     text(&process::run(database.url(), &["backup", file], &[]));
     let _serving = process::Process::serve(database.url(), &[]);
     let rejected = process::run(database.url(), &["restore", file], &[]);
-    assert!(String::from_utf8_lossy(&rejected.stderr).contains("another process serves"), "{rejected:?}");
+    assert!(
+        String::from_utf8_lossy(&rejected.stderr).contains("another process serves"),
+        "{rejected:?}"
+    );
 }
 
 on_postgres! {

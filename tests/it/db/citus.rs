@@ -44,14 +44,24 @@ fn migrating_distributes_each_table_once_by_tenant() {
     assert!(!migrate(&url).expect("the migrations apply").is_empty());
     let tables = distributed(&database);
     let everywhere = ["api_keys", "clients", "desk_sessions", "shops", "tenants"];
-    let (mut copied, by_tenant): (Vec<_>, Vec<_>) =
-        tables.iter().cloned().partition(|table| table["partkey"].is_null());
+    let (mut copied, by_tenant): (Vec<_>, Vec<_>) = tables
+        .iter()
+        .cloned()
+        .partition(|table| table["partkey"].is_null());
     copied.sort_by_key(Value::to_string);
-    assert_eq!(copied, everywhere.map(|name| json!({"name": name, "partkey": null, "beside": null})));
-    assert_eq!(by_tenant[0], json!({"name": "orders", "partkey": "tenant_id", "beside": "none"}));
+    assert_eq!(
+        copied,
+        everywhere.map(|name| json!({"name": name, "partkey": null, "beside": null}))
+    );
+    assert_eq!(
+        by_tenant[0],
+        json!({"name": "orders", "partkey": "tenant_id", "beside": "none"})
+    );
     assert!(by_tenant.len() > 10);
     assert!(
-        by_tenant[1..].iter().all(|table| table["partkey"] == "tenant_id" && table["beside"] == "orders"),
+        by_tenant[1..]
+            .iter()
+            .all(|table| table["partkey"] == "tenant_id" && table["beside"] == "orders"),
         "{by_tenant:?}"
     );
 
@@ -61,9 +71,15 @@ fn migrating_distributes_each_table_once_by_tenant() {
          INSERT INTO child VALUES (NULL); ALTER TABLE child ADD FOREIGN KEY (tenant_id) REFERENCES parent",
     );
     assert_eq!(migrate(&url).expect("nothing is pending"), [] as [&str; 0]);
-    let more: Vec<Value> = distributed(&database)[tables.len()..].iter().map(|table| table["name"].clone()).collect();
+    let more: Vec<Value> = distributed(&database)[tables.len()..]
+        .iter()
+        .map(|table| table["name"].clone())
+        .collect();
     assert_eq!(more, ["parent", "child"]);
-    assert_eq!(database.rows("SELECT name FROM stand_in.truncated"), [json!({"name": "child"})]);
+    assert_eq!(
+        database.rows("SELECT name FROM stand_in.truncated"),
+        [json!({"name": "child"})]
+    );
 }
 
 on_postgres! {

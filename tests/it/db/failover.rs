@@ -36,14 +36,23 @@ struct Fixture {
 
 /// Creates the service's role and database, and returns the server's address.
 pub(super) fn create_database(server: &Cluster) -> String {
-    for statement in ["CREATE ROLE shop LOGIN PASSWORD 'first'", "CREATE DATABASE orders OWNER shop"] {
+    for statement in [
+        "CREATE ROLE shop LOGIN PASSWORD 'first'",
+        "CREATE DATABASE orders OWNER shop",
+    ] {
         server.execute(statement);
     }
     address_of(server)
 }
 
 pub(super) fn address_of(server: &Cluster) -> String {
-    server.url("").split_once('@').expect("the URL has credentials").1.trim_end_matches('/').to_owned()
+    server
+        .url("")
+        .split_once('@')
+        .expect("the URL has credentials")
+        .1
+        .trim_end_matches('/')
+        .to_owned()
 }
 
 /// Restarts `copy` as a standby on a copy of the files of `server`. It keeps its own address.
@@ -51,8 +60,14 @@ pub(super) fn start_promotable_copy(server: &Cluster, copy: &Cluster) {
     for each in [server, copy] {
         each.control("stop");
     }
-    let script = format!("mv data own; cp -a \"$0/data\" .; cp own/post*.conf own/postmaster.opts data; {AS_STANDBY}");
-    let copied = Command::new("sh").args(["-ec", &script]).arg(server.home()).current_dir(copy.home()).status();
+    let script = format!(
+        "mv data own; cp -a \"$0/data\" .; cp own/post*.conf own/postmaster.opts data; {AS_STANDBY}"
+    );
+    let copied = Command::new("sh")
+        .args(["-ec", &script])
+        .arg(server.home())
+        .current_dir(copy.home())
+        .status();
     assert!(copied.is_ok_and(|status| status.success()));
     for each in [server, copy] {
         each.control("restart");
@@ -65,20 +80,41 @@ pub(super) async fn wait_until_connected_to(pool: &Pool, address: &str) {
         let port = diesel::select(sql::<Text>("current_setting('port')"));
         Ok(on_db!(db, conn => port.get_result::<String>(conn))?)
     };
-    eventually(RECOVERY, address, async || pool.run(port).await.ok().filter(|port| address.ends_with(port))).await;
+    eventually(RECOVERY, address, async || {
+        pool.run(port)
+            .await
+            .ok()
+            .filter(|port| address.ends_with(port))
+    })
+    .await;
 }
 
 async fn execute(pool: &Pool, statement: &'static str) -> Result<(), DbError> {
-    pool.run(move |db| Ok(on_db!(db, conn => conn.batch_execute(statement))?)).await
+    pool.run(move |db| Ok(on_db!(db, conn => conn.batch_execute(statement))?))
+        .await
 }
 
 impl Fixture {
     /// `url_suffix` is the part of `DATABASE_URL` after the address of `server`.
     async fn start(world: &World, server: Cluster, url_suffix: &str) -> Self {
         let url = format!("postgres://shop@{}{url_suffix}", create_database(&server));
-        world.restart(&[("DATABASE_URL", &url), ("ORDERS_POOL_SIZE", "3"), ("ORDERS_POOL_TIMEOUT", "500ms")]).await;
-        let key = issue_api_key(&Database::guest(&server.url("orders")), TENANT, CLIENT, SCOPES);
-        let fixture = Self { server, shop: Caller::new(world.address(), Some(key)) };
+        world
+            .restart(&[
+                ("DATABASE_URL", &url),
+                ("ORDERS_POOL_SIZE", "3"),
+                ("ORDERS_POOL_TIMEOUT", "500ms"),
+            ])
+            .await;
+        let key = issue_api_key(
+            &Database::guest(&server.url("orders")),
+            TENANT,
+            CLIENT,
+            SCOPES,
+        );
+        let fixture = Self {
+            server,
+            shop: Caller::new(world.address(), Some(key)),
+        };
         fixture.recovers("the service has started").await;
         fixture
     }
@@ -86,8 +122,13 @@ impl Fixture {
     /// Sends three orders concurrently, with keys derived from `name`, and returns their statuses.
     async fn orders(&self, name: &str) -> [u16; 3] {
         let key = |number| format!("{}-{number}", name.replace(' ', "-"));
-        let order = async |number| self.shop.post("/v1/orders", &key(number), &smallest()).await;
-        let responses = <[_; 3]>::try_from(join_all([1, 2, 3].map(order)).await).expect("there are three");
+        let order = async |number| {
+            self.shop
+                .post("/v1/orders", &key(number), &smallest())
+                .await
+        };
+        let responses =
+            <[_; 3]>::try_from(join_all([1, 2, 3].map(order)).await).expect("there are three");
         responses.map(|response| response.status.as_u16())
     }
 
@@ -97,15 +138,23 @@ impl Fixture {
 
     /// Asserts that the service becomes ready, and accepts orders on every connection.
     async fn recovers(&self, cause: &str) {
-        eventually(RECOVERY, cause, async || self.is_ready().await.then_some(())).await;
-        eventually(RECOVERY, cause, async || (self.orders(cause).await == [201; 3]).then_some(())).await;
+        eventually(RECOVERY, cause, async || {
+            self.is_ready().await.then_some(())
+        })
+        .await;
+        eventually(RECOVERY, cause, async || {
+            (self.orders(cause).await == [201; 3]).then_some(())
+        })
+        .await;
     }
 
     /// Terminates the service's sessions until it is unavailable. Once is not enough, because the
     /// server lists a session only some time after login.
     async fn disconnect(&self, cause: &str) {
         eventually(RECOVERY, cause, async || {
-            self.server.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'shop'");
+            self.server.execute(
+                "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'shop'",
+            );
             (!self.is_ready().await && self.orders(cause).await == [503; 3]).then_some(())
         })
         .await;
@@ -120,7 +169,10 @@ async fn a_restarted_old_primary_is_rejected() {
     let pool = Pool::single(&config(&proxied, &[]).database, RECOVERY);
     let restart_after = |script: &str| {
         server.control("stop");
-        let done = Command::new("sh").args(["-ec", script]).current_dir(server.home()).status();
+        let done = Command::new("sh")
+            .args(["-ec", script])
+            .current_dir(server.home())
+            .status();
         assert!(done.is_ok_and(|status| status.success()), "{script}");
         server.control("restart");
     };
@@ -129,10 +181,14 @@ async fn a_restarted_old_primary_is_rejected() {
     restart_after(&format!("cp -a data old; {AS_STANDBY}"));
     server.control("promote");
     Db::open(&url).map(drop).expect("it is the new primary");
-    pool.run(Db::now).await.expect("the connection to the old primary is dropped without a round trip");
+    pool.run(Db::now)
+        .await
+        .expect("the connection to the old primary is dropped without a round trip");
     drop(pool);
     restart_after("mv data new; mv old data");
-    let error = Db::open(&url).map(drop).expect_err("orders written there would be lost");
+    let error = Db::open(&url)
+        .map(drop)
+        .expect_err("orders written there would be lost");
     assert!(error.to_string().contains("old primary"), "{error}");
 }
 
@@ -153,8 +209,16 @@ async fn the_pool_skips_a_standby_and_follows_its_promotion() {
 async fn a_restart_fails_at_most_one_call_per_connection() {
     let server = Cluster::alone();
     let url = format!("postgres://shop:first@{}/orders", create_database(&server));
-    let pool = Pools::open(&config(&url, &[]).database, 3, RECOVERY).expect("the database opens").writes;
-    let burst = async || join_all((0..30).map(|_| pool.run(Db::now))).await.iter().filter(|call| call.is_err()).count();
+    let pool = Pools::open(&config(&url, &[]).database, 3, RECOVERY)
+        .expect("the database opens")
+        .writes;
+    let burst = async || {
+        join_all((0..30).map(|_| pool.run(Db::now)))
+            .await
+            .iter()
+            .filter(|call| call.is_err())
+            .count()
+    };
     assert_eq!(burst().await, 0);
     server.control("restart");
     assert!(burst().await <= 3);

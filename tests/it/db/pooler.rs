@@ -10,7 +10,9 @@ use order_service::db::{Db, Pool};
 use tempfile::TempDir;
 use url::Url;
 
-use super::failover::{address_of, create_database, start_promotable_copy, wait_until_connected_to};
+use super::failover::{
+    address_of, create_database, start_promotable_copy, wait_until_connected_to,
+};
 use support::cluster::{Cluster, unprivileged_user};
 use support::database::Database;
 use support::orders::{Tally, smallest};
@@ -34,7 +36,10 @@ impl Pooler {
         let home = tempfile::tempdir().expect("a directory");
         let (file, port) = (home.path().join("pgbouncer.ini"), free_port());
         let mut url = Url::parse(database_url).expect("a URL of the harness");
-        let (password, server) = (url.password().expect("it has one"), url.port().expect("it has one"));
+        let (password, server) = (
+            url.password().expect("it has one"),
+            url.port().expect("it has one"),
+        );
         let settings = format!(
             "[databases]\n* = host=127.0.0.1 port={server} user=postgres password={password}\n[pgbouncer]\n\
              listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\n\
@@ -42,19 +47,32 @@ impl Pooler {
         );
         fs::write(&file, settings).expect("the directory is ours");
         let mut command = Command::new("pgbouncer");
-        command.arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+            .arg(&file)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         if let Some((user, group)) = unprivileged_user() {
             for path in [home.path(), &file] {
-                std::os::unix::fs::chown(path, Some(user), Some(group)).expect("root gives it away");
+                std::os::unix::fs::chown(path, Some(user), Some(group))
+                    .expect("root gives it away");
             }
             command.uid(user).gid(group);
         }
-        let process = command.spawn().expect("PgBouncer is installed; `make test` installs it where it may");
+        let process = command
+            .spawn()
+            .expect("PgBouncer is installed; `make test` installs it where it may");
         url.set_port(Some(port)).expect("the URL has a host");
-        until(Duration::from_secs(20), "PgBouncer takes connections", || {
-            std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
-        Self { url: url.into(), process, _home: home }
+        until(
+            Duration::from_secs(20),
+            "PgBouncer takes connections",
+            || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok(),
+        );
+        Self {
+            url: url.into(),
+            process,
+            _home: home,
+        }
     }
 }
 
@@ -86,11 +104,18 @@ async fn an_old_primary_behind_a_pooler_is_rejected() {
     wait_until_connected_to(&pool, &addresses[1]).await;
     Db::open(&url).map(drop).expect("it is the new primary");
     move_to(&addresses[0]);
-    let is_rejected = || Db::open(&url).is_err_and(|error| error.to_string().contains("old primary"));
-    until(Duration::from_mins(1), "the old primary is rejected", is_rejected);
+    let is_rejected =
+        || Db::open(&url).is_err_and(|error| error.to_string().contains("old primary"));
+    until(
+        Duration::from_mins(1),
+        "the old primary is rejected",
+        is_rejected,
+    );
     // Nothing cuts the pooler's connections this time.
     proxy.redirect_to(&addresses[1]);
-    until(Duration::from_mins(1), "a new connection is taken", || Db::open(&url).is_ok());
+    until(Duration::from_mins(1), "a new connection is taken", || {
+        Db::open(&url).is_ok()
+    });
     wait_until_connected_to(&pool, &addresses[1]).await;
 }
 

@@ -26,10 +26,22 @@ fn indexes_of_growing_tables_have_statistics() {
         "SELECT DISTINCT tbl_name FROM sqlite_schema WHERE type = 'index' AND name NOT IN (SELECT idx FROM sqlite_stat1) \
          AND tbl_name NOT LIKE '%diesel%' ORDER BY 1",
     );
-    let without: Vec<&str> = without.iter().filter_map(|row| row["tbl_name"].as_str()).collect();
+    let without: Vec<&str> = without
+        .iter()
+        .filter_map(|row| row["tbl_name"].as_str())
+        .collect();
     assert_eq!(
         without,
-        ["api_keys", "clients", "connections", "desk_sessions", "recipients", "shops", "stock_syncs", "tenants"]
+        [
+            "api_keys",
+            "clients",
+            "connections",
+            "desk_sessions",
+            "recipients",
+            "shops",
+            "stock_syncs",
+            "tenants"
+        ]
     );
 }
 
@@ -38,23 +50,57 @@ fn small_lookups_do_not_scan_the_tenant() {
     let home = tempfile::tempdir().expect("a directory");
     let database = database(&home);
     let by = |index: &str, work: &dyn Fn(&mut Db)| {
-        let plans: Vec<String> = statements_of(&database, work).iter().flat_map(|sql| plan(&database, sql)).collect();
-        assert!(plans.first().is_some_and(|step| step.contains(index)), "{index}: {plans:?}");
+        let plans: Vec<String> = statements_of(&database, work)
+            .iter()
+            .flat_map(|sql| plan(&database, sql))
+            .collect();
+        assert!(
+            plans.first().is_some_and(|step| step.contains(index)),
+            "{index}: {plans:?}"
+        );
     };
     let ids = ["a", "b", "c", "d"].map(OrderId::from);
     let name = Some("nobody".to_owned());
-    by("(tenant_id=? AND order_id=?)", &|db| drop(shipment::of_orders(db, &"acme".into(), &ids.each_ref())));
-    by("COVERING INDEX outbox_by_due", &|db| drop(order_service::outbox::backlog(db)));
-    by("issues_open", &|db| drop(issues::stored::oldest(db, &"acme".into(), 1_000)));
+    by("(tenant_id=? AND order_id=?)", &|db| {
+        drop(shipment::of_orders(db, &"acme".into(), &ids.each_ref()))
+    });
+    by("COVERING INDEX outbox_by_due", &|db| {
+        drop(order_service::outbox::backlog(db))
+    });
+    by("issues_open", &|db| {
+        drop(issues::stored::oldest(db, &"acme".into(), 1_000))
+    });
     let key = OrderKey::new(&"acme".into(), "shop", "1");
     by("issues_of_order", &|db| drop(issues::of_order(db, &key)));
-    by("inbox_events_of_order", &|db| drop(events::first_pending(db, &key)));
+    by("inbox_events_of_order", &|db| {
+        drop(events::first_pending(db, &key))
+    });
     for (index, filter) in [
-        ("(tenant_id=? AND order_id=?)", Filter { ids: Some(ids.to_vec()), ..Filter::default() }),
-        ("orders_by_customer", Filter { customer_id: name.clone(), ..Filter::default() }),
-        ("orders_by_channel", Filter { channel: name, ..Filter::default() }),
+        (
+            "(tenant_id=? AND order_id=?)",
+            Filter {
+                ids: Some(ids.to_vec()),
+                ..Filter::default()
+            },
+        ),
+        (
+            "orders_by_customer",
+            Filter {
+                customer_id: name.clone(),
+                ..Filter::default()
+            },
+        ),
+        (
+            "orders_by_channel",
+            Filter {
+                channel: name,
+                ..Filter::default()
+            },
+        ),
     ] {
-        by(index, &|db| drop(search::page(db, &"acme".into(), &filter, 100)));
+        by(index, &|db| {
+            drop(search::page(db, &"acme".into(), &filter, 100))
+        });
     }
 }
 

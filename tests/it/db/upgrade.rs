@@ -26,8 +26,14 @@ const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 /// requests that produced it. Stored responses are made to last, so today's date does not matter.
 pub fn upgraded(dialect: Dialect) -> (Database, Value) {
     let (dump, recording) = match dialect {
-        Dialect::Sqlite => (include_str!("upgrade/sqlite.sql"), include_str!("upgrade/sqlite.json")),
-        Dialect::Postgres => (include_str!("upgrade/postgres.sql"), include_str!("upgrade/postgres.json")),
+        Dialect::Sqlite => (
+            include_str!("upgrade/sqlite.sql"),
+            include_str!("upgrade/sqlite.json"),
+        ),
+        Dialect::Postgres => (
+            include_str!("upgrade/postgres.sql"),
+            include_str!("upgrade/postgres.json"),
+        ),
     };
     load_and_migrate(dialect, dump, recording)
 }
@@ -39,8 +45,12 @@ fn load_and_migrate(dialect: Dialect, dump: &str, recording: &str) -> (Database,
         "UPDATE operations SET replay_until = '2999-01-01 00:00:00', remember_until = '2999-01-01 00:00:00' \
          WHERE completed_at IS NOT NULL",
     );
-    migrate(&config(database.url(), &[]).database).expect("the migrations apply to a saved database");
-    (database, serde_json::from_str(recording).expect("the recording is JSON"))
+    migrate(&config(database.url(), &[]).database)
+        .expect("the migrations apply to a saved database");
+    (
+        database,
+        serde_json::from_str(recording).expect("the recording is JSON"),
+    )
 }
 
 fn text(value: &Value) -> &str {
@@ -53,16 +63,27 @@ fn a_sqlite_file_is_not_upgraded_while_the_old_version_serves_it() {
     database.execute(include_str!("upgrade/sqlite.sql"));
     let migrations = || database.count("__diesel_schema_migrations");
     let before = migrations();
-    let file = database.url().strip_prefix("sqlite://").expect("a SQLite URL");
-    let serving = std::fs::File::create(format!("{file}.serving")).expect("the directory is writable");
+    let file = database
+        .url()
+        .strip_prefix("sqlite://")
+        .expect("a SQLite URL");
+    let serving =
+        std::fs::File::create(format!("{file}.serving")).expect("the directory is writable");
     serving.lock().expect("nothing else serves the file");
     for command in [&["migrate"][..], &["key", "list"]] {
         let output = support::process::run(database.url(), command, &[]);
-        assert!(String::from_utf8_lossy(&output.stderr).contains("another process serves"), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains("another process serves"),
+            "{output:?}"
+        );
     }
     assert_eq!(migrations(), before);
     serving.unlock().expect("it is locked");
-    assert!(support::process::run(database.url(), &["migrate"], &[]).status.success());
+    assert!(
+        support::process::run(database.url(), &["migrate"], &[])
+            .status
+            .success()
+    );
     assert!(migrations() > before);
 }
 
@@ -75,9 +96,16 @@ fn postgres_is_not_upgraded_while_an_old_version_is_connected() {
     let old = Database::guest(database.url());
     old.execute("SET application_name = 'order-service'");
     let output = support::process::run(database.url(), &["migrate"], &[]);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("an older version"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("an older version"),
+        "{output:?}"
+    );
     let mut start = Process::spawn(database.url(), &[]);
-    assert!(!start.wait().success() && start.log().contains("an older version"), "{}", start.log());
+    assert!(
+        !start.wait().success() && start.log().contains("an older version"),
+        "{}",
+        start.log()
+    );
     assert_eq!(migrations(), before);
 
     old.execute("SET application_name = 'psql'");
@@ -119,7 +147,11 @@ async fn assert_replays(database: &Database, recording: &Value) {
             "body": replay.text(),
         });
         assert_eq!(response, recorded["response"], "{:?}", database.dialect());
-        assert_eq!(replay.header("idempotent-replayed"), Some("true"), "{recorded}");
+        assert_eq!(
+            replay.header("idempotent-replayed"),
+            Some("true"),
+            "{recorded}"
+        );
     }
     assert_eq!(effects(), before);
 }
@@ -135,29 +167,46 @@ async fn each_waiting_message_is_delivered_once() {
             mail.url(),
             erp.url(),
         ));
-        let parked = || database.rows("SELECT message_id FROM outbox WHERE state = 'parked' ORDER BY 1");
+        let parked =
+            || database.rows("SELECT message_id FROM outbox WHERE state = 'parked' ORDER BY 1");
         let parked_before = parked();
         let pending = "outbox WHERE state IN ('waiting', 'leased')";
-        let webhooks =
-            database.rows(&format!("SELECT message_id, payload FROM {pending} AND destination <> 'mail' ORDER BY 1"));
+        let webhooks = database.rows(&format!(
+            "SELECT message_id, payload FROM {pending} AND destination <> 'mail' ORDER BY 1"
+        ));
 
         // Version 0.1 sent this order and never saw the response. A second POST would be a
         // duplicate.
-        let arrived = webhooks.iter().find(|row| text(&row["payload"]).contains("web/unknown-arrived"));
+        let arrived = webhooks
+            .iter()
+            .find(|row| text(&row["payload"]).contains("web/unknown-arrived"));
         let arrived = arrived.expect("the fixture has this order");
-        let address = erp.url().split('/').nth(2).and_then(|host| host.parse().ok()).expect("an address");
+        let address = erp
+            .url()
+            .split('/')
+            .nth(2)
+            .and_then(|host| host.parse().ok())
+            .expect("an address");
         let payload = text(&arrived["payload"]).to_owned();
-        Caller::new(address, None).post_bytes("/", text(&arrived["message_id"]), payload).await.expect(200);
+        Caller::new(address, None)
+            .post_bytes("/", text(&arrived["message_id"]), payload)
+            .await
+            .expect(200);
 
         let relay = ManualRelay::on(&database, &[("ORDERS_ERP_SETTLE", "0s")]);
         while database.count(pending) > 0 {
             make_due_on(&database);
-            assert_ne!(relay.step().await, 0, "{dialect:?}: the relay skips a waiting message");
+            assert_ne!(
+                relay.step().await,
+                0,
+                "{dialect:?}: the relay skips a waiting message"
+            );
         }
 
         let posts = erp.requests("POST").into_iter();
-        let mut sent: Vec<Value> =
-            posts.map(|post| json!({"message_id": post.header("idempotency-key"), "payload": post.body})).collect();
+        let mut sent: Vec<Value> = posts
+            .map(|post| json!({"message_id": post.header("idempotency-key"), "payload": post.body}))
+            .collect();
         sent.sort_by_key(|post| post["message_id"].to_string());
         assert_eq!(sent, webhooks, "{dialect:?}");
         assert_eq!(mail.mails().len(), 1);
@@ -171,11 +220,16 @@ fn messages_are_stored_under_their_own_kind() {
     for dialect in DIALECTS {
         let (database, _) = upgraded(dialect);
         for row in database.rows("SELECT kind, payload FROM outbox") {
-            let payload: Value = serde_json::from_str(text(&row["payload"])).expect("a payload is JSON");
+            let payload: Value =
+                serde_json::from_str(text(&row["payload"])).expect("a payload is JSON");
             assert_eq!(row["kind"], payload["type"]);
         }
         let waiting = database.rows("SELECT DISTINCT kind FROM outbox WHERE state = 'waiting'");
-        assert_eq!(waiting.len(), 8, "the fixture has a waiting message of every kind: {waiting:?}");
+        assert_eq!(
+            waiting.len(),
+            8,
+            "the fixture has a waiting message of every kind: {waiting:?}"
+        );
     }
 }
 
@@ -183,14 +237,18 @@ fn messages_are_stored_under_their_own_kind() {
 fn stored_sentences_become_codes() {
     for dialect in DIALECTS {
         let (database, _) = upgraded(dialect);
-        let counts = ["not_found", "taken_over"].map(|code| database.count(&format!("attempts WHERE code = '{code}'")));
+        let counts = ["not_found", "taken_over"]
+            .map(|code| database.count(&format!("attempts WHERE code = '{code}'")));
         assert_eq!(counts, [5, 1]);
 
         let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
-        let issues =
-            ["acme", "globex"].map(|tenant| dead_letters::list(&mut db, &tenant.into(), None, 100).expect("a list"));
-        let mut codes: Vec<String> =
-            issues.concat().iter().map(|issue| format!("{} {}", issue.code(), issue.kind.as_str())).collect();
+        let issues = ["acme", "globex"]
+            .map(|tenant| dead_letters::list(&mut db, &tenant.into(), None, 100).expect("a list"));
+        let mut codes: Vec<String> = issues
+            .concat()
+            .iter()
+            .map(|issue| format!("{} {}", issue.code(), issue.kind.as_str()))
+            .collect();
         codes.sort();
         assert_eq!(
             codes,

@@ -26,15 +26,38 @@ fn mugs(qty: u32) -> Value {
 
 impl Fixture {
     async fn new(world: &World) -> Fixture {
-        let scopes = ["orders:write", "orders:read", "payments:write", "payments:read", "shipments:write"];
+        let scopes = [
+            "orders:write",
+            "orders:read",
+            "payments:write",
+            "payments:read",
+            "shipments:write",
+        ];
         let shop = world.caller(TENANT, "shop", &scopes);
-        set(world, &Connection { url: None, ..remote(TENANT, Destination::Erp, "sandbox", "") });
-        let created = shop.post("/v1/orders", "order", &mugs(3)).await.expect(201).json();
+        set(
+            world,
+            &Connection {
+                url: None,
+                ..remote(TENANT, Destination::Erp, "sandbox", "")
+            },
+        );
+        let created = shop
+            .post("/v1/orders", "order", &mugs(3))
+            .await
+            .expect(201)
+            .json();
         let order_id = created["orderId"].as_str().expect("an id").to_owned();
-        let payment = json!({"orderId": order_id, "amount": 30, "currency": "EUR", "method": "card"});
-        shop.post("/v1/payments", "payment", &payment).await.expect(201);
+        let payment =
+            json!({"orderId": order_id, "amount": 30, "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "payment", &payment)
+            .await
+            .expect(201);
         ManualRelay::new(world, &[]).drain(world).await;
-        Fixture { shop, operator: Operator::new(world).await, order_id }
+        Fixture {
+            shop,
+            operator: Operator::new(world).await,
+            order_id,
+        }
     }
 
     async fn balance(&self) -> Value {
@@ -42,16 +65,25 @@ impl Fixture {
     }
 
     async fn page(&self) -> String {
-        self.operator.page(&format!("/desk/orders/{}", self.order_id)).await
+        self.operator
+            .page(&format!("/desk/orders/{}", self.order_id))
+            .await
     }
 
     /// Submits a form of `page`.
     async fn record(&self, page: &str, key: &str, direction: &str, amount: &str) -> Response {
         assert!(values(page, "direction").contains(&direction), "{page}");
         let net_paid = values(page, "netPaid")[0];
-        let form =
-            [("key", key), ("direction", direction), ("amount", amount), ("method", "bacs"), ("netPaid", net_paid)];
-        self.operator.post(&format!("/desk/orders/{}/money", self.order_id), &form).await
+        let form = [
+            ("key", key),
+            ("direction", direction),
+            ("amount", amount),
+            ("method", "bacs"),
+            ("netPaid", net_paid),
+        ];
+        self.operator
+            .post(&format!("/desk/orders/{}/money", self.order_id), &form)
+            .await
     }
 }
 

@@ -14,9 +14,21 @@ use support::relay::submit;
 use support::world::{TENANT, World, on_both_databases};
 
 async fn assert_lists(world: &World, query: &str, expected: &[&str]) {
-    let page = world.shop().get(&format!("/v1/orders?{query}")).await.expect(200).json();
+    let page = world
+        .shop()
+        .get(&format!("/v1/orders?{query}"))
+        .await
+        .expect(200)
+        .json();
     let orders = page["orders"].as_array().expect("a page has orders");
-    assert_eq!(orders.iter().filter_map(|order| order["orderId"].as_str()).collect::<Vec<_>>(), expected, "{query}");
+    assert_eq!(
+        orders
+            .iter()
+            .filter_map(|order| order["orderId"].as_str())
+            .collect::<Vec<_>>(),
+        expected,
+        "{query}"
+    );
 }
 
 fn counts(world: &World) -> Counts {
@@ -25,7 +37,10 @@ fn counts(world: &World) -> Counts {
 
 fn gauge(world: &World, name: &str, labels: &[&str]) -> Option<i64> {
     let samples = collector::read(&mut connect(world.database())).expect("the database works");
-    samples.iter().find(|sample| sample.gauge.name == name && sample.labels == labels).map(|sample| sample.value)
+    samples
+        .iter()
+        .find(|sample| sample.gauge.name == name && sample.labels == labels)
+        .map(|sample| sample.value)
 }
 
 on_both_databases! {

@@ -23,42 +23,79 @@ pub mod repairs;
 const VIEW_SCOPES: &[&str] = &["orders:read", "operations:read"];
 
 /// A request of a browser to the desk, with a cookie, as a page of the desk itself sends it.
-async fn desk_request(browser: &Caller, method: Method, path: &str, cookie: &str, form: &[(&str, &str)]) -> Response {
-    let request = browser.request(method, path).header("Cookie", cookie).header("Sec-Fetch-Site", "same-origin");
+async fn desk_request(
+    browser: &Caller,
+    method: Method,
+    path: &str,
+    cookie: &str,
+    form: &[(&str, &str)],
+) -> Response {
+    let request = browser
+        .request(method, path)
+        .header("Cookie", cookie)
+        .header("Sec-Fetch-Site", "same-origin");
     let request = request.header("Origin", browser.base());
-    send(if form.is_empty() { request } else { filled(request, form) }).await
+    send(if form.is_empty() {
+        request
+    } else {
+        filled(request, form)
+    })
+    .await
 }
 
 /// A request with the fields of a form.
 fn filled(request: RequestBuilder, form: &[(&str, &str)]) -> RequestBuilder {
-    let body = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
-    request.header("Content-Type", "application/x-www-form-urlencoded").body(body)
+    let body = url::form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(form)
+        .finish();
+    request
+        .header("Content-Type", "application/x-www-form-urlencoded")
+        .body(body)
 }
 
 /// Signs in with the key of somebody with these scopes; returns the browser and its cookie.
 async fn signed_in(world: &World, scopes: &[&str]) -> (Caller, String) {
     let person = world.caller(TENANT, "anna", scopes);
     let browser = world.anonymous();
-    let form = [("key", person.api_key().expect("it was just made")), ("back", "/desk/stuck")];
-    let answer = desk_request(&browser, Method::POST, "/desk/sign-in", "", &form).await.expect(303);
+    let form = [
+        ("key", person.api_key().expect("it was just made")),
+        ("back", "/desk/stuck"),
+    ];
+    let answer = desk_request(&browser, Method::POST, "/desk/sign-in", "", &form)
+        .await
+        .expect(303);
     assert_eq!(answer.header("location"), Some("/desk/stuck"));
-    let cookie = answer.header("set-cookie").expect("a browser gets a token").to_owned();
+    let cookie = answer
+        .header("set-cookie")
+        .expect("a browser gets a token")
+        .to_owned();
     assert!(
-        cookie.starts_with("desk=") && cookie.ends_with("; Path=/; Max-Age=43200; HttpOnly; SameSite=Lax"),
+        cookie.starts_with("desk=")
+            && cookie.ends_with("; Path=/; Max-Age=43200; HttpOnly; SameSite=Lax"),
         "{cookie}"
     );
-    let token = cookie.split(';').next().expect("the first part is the cookie").to_owned();
+    let token = cookie
+        .split(';')
+        .next()
+        .expect("the first part is the cookie")
+        .to_owned();
     (browser, token)
 }
 
 /// A page of the desk, as somebody sees it who may look.
 pub async fn page_at(world: &World, path: &str) -> String {
     let (browser, cookie) = signed_in(world, VIEW_SCOPES).await;
-    desk_request(&browser, Method::GET, path, &cookie, &[]).await.expect(200).text()
+    desk_request(&browser, Method::GET, path, &cookie, &[])
+        .await
+        .expect(200)
+        .text()
 }
 
 async fn status(browser: &Caller, cookie: &str) -> u16 {
-    desk_request(browser, Method::GET, "/desk/stuck", cookie, &[]).await.status.as_u16()
+    desk_request(browser, Method::GET, "/desk/stuck", cookie, &[])
+        .await
+        .status
+        .as_u16()
 }
 
 on_either_database! {

@@ -7,12 +7,19 @@ use super::{VIEW_SCOPES, desk_request, signed_in};
 use support::erp::{FakeErp, Step};
 use support::http::{Caller, Response};
 use support::odoo::{FakeOdoo, OPTIONS};
-use support::relay::{FAST, ManualRelay, SECRET, create, end_settle_window, order, remote, set, shop_with};
+use support::relay::{
+    FAST, ManualRelay, SECRET, create, end_settle_window, order, remote, set, shop_with,
+};
 use support::world::{TENANT, World, on_either_database};
 
 use order_service::store::connection::{Connection, Destination};
 
-const ALL_SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
+const ALL_SCOPES: &[&str] = &[
+    "orders:read",
+    "orders:write",
+    "operations:read",
+    "operations:manage",
+];
 
 /// An operator who is signed in.
 pub struct Operator {
@@ -32,40 +39,68 @@ impl Operator {
     }
 
     pub async fn page(&self, path: &str) -> String {
-        desk_request(&self.browser, Method::GET, path, &self.cookie, &[]).await.expect(200).text()
+        desk_request(&self.browser, Method::GET, path, &self.cookie, &[])
+            .await
+            .expect(200)
+            .text()
     }
 
     /// Submits a form under a new key, unless it has one.
     pub async fn post(&self, path: &str, form: &[(&str, &str)]) -> Response {
         let key = uuid::Uuid::new_v4().to_string();
-        let form: Vec<_> = form.iter().copied().chain([("key", key.as_str())]).collect();
+        let form: Vec<_> = form
+            .iter()
+            .copied()
+            .chain([("key", key.as_str())])
+            .collect();
         desk_request(&self.browser, Method::POST, path, &self.cookie, &form).await
     }
 
     pub async fn pause(&self, connection: &str, paused: &str) {
-        self.post("/desk/connections/pause", &[("connection", connection), ("paused", paused)]).await.expect(303);
+        self.post(
+            "/desk/connections/pause",
+            &[("connection", connection), ("paused", paused)],
+        )
+        .await
+        .expect(303);
     }
 }
 
 /// The values of a page's fields with this name.
 pub fn values<'a>(page: &'a str, name: &str) -> Vec<&'a str> {
     let field = format!(r#"name="{name}" value=""#);
-    page.split(&field).skip(1).filter_map(|rest| rest.split('"').next()).collect()
+    page.split(&field)
+        .skip(1)
+        .filter_map(|rest| rest.split('"').next())
+        .collect()
 }
 
 fn connect_odoo(world: &World, odoo: &FakeOdoo, options: &str) {
-    set(world, &Connection { options: options.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
+    set(
+        world,
+        &Connection {
+            options: options.to_owned(),
+            ..remote(TENANT, Destination::Erp, "odoo", &odoo.url())
+        },
+    );
 }
 
 async fn buy(shop: &Caller, number: &str, items: &Value) -> String {
-    let body =
-        json!({"customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": number, "items": items});
-    shop.post("/v1/orders", number, &body).await.expect(201).json()["orderId"].as_str().expect("an id").to_owned()
+    let body = json!({"customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": number, "items": items});
+    shop.post("/v1/orders", number, &body)
+        .await
+        .expect(201)
+        .json()["orderId"]
+        .as_str()
+        .expect("an id")
+        .to_owned()
 }
 
 pub fn decisions(world: &World) -> Vec<String> {
     let rows = world.rows("SELECT decision FROM interventions ORDER BY created_at");
-    rows.iter().map(|row| row["decision"].as_str().expect("text").to_owned()).collect()
+    rows.iter()
+        .map(|row| row["decision"].as_str().expect("text").to_owned())
+        .collect()
 }
 
 on_either_database! {

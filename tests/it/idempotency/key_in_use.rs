@@ -34,11 +34,20 @@ fn post_held_meanwhile(caller: &Caller) -> rt::task::JoinHandle<Response> {
 
 /// Asserts the 409 for the key `held`, and returns the path of the operation.
 fn is_in_progress(answer: &Response) -> String {
-    let link = format!("/v1/operations/{}", operation_id(TENANT, CLIENT, CREATE, "held"));
-    assert_eq!((answer.status.as_u16(), answer.error().as_str()), (409, "IdempotencyKeyInProgress"));
+    let link = format!(
+        "/v1/operations/{}",
+        operation_id(TENANT, CLIENT, CREATE, "held")
+    );
+    assert_eq!(
+        (answer.status.as_u16(), answer.error().as_str()),
+        (409, "IdempotencyKeyInProgress")
+    );
     let problem = answer.json();
     assert_eq!(problem["links"], json!({"operation": link}));
-    assert_eq!(problem["retry"], json!({"advised": true, "sameKey": true, "afterSeconds": 1}));
+    assert_eq!(
+        problem["retry"],
+        json!({"advised": true, "sameKey": true, "afterSeconds": 1})
+    );
     assert_eq!(problem["idempotencyKey"], "held");
     assert_eq!(answer.header("retry-after"), Some("1"));
     assert_eq!(answer.header("idempotent-replayed"), None);
@@ -49,7 +58,10 @@ fn is_in_progress(answer: &Response) -> String {
 fn is_unavailable(answer: &Response) {
     assert_eq!(answer.status, 503, "{}", answer.text());
     assert_eq!(answer.error(), "ServiceUnavailable");
-    let seconds = answer.header("retry-after").expect("it says when to come back").parse::<u64>();
+    let seconds = answer
+        .header("retry-after")
+        .expect("it says when to come back")
+        .parse::<u64>();
     assert!(seconds.is_ok_and(|seconds| seconds > 0));
     assert_eq!(answer.json()["retry"]["sameKey"], true);
 }

@@ -16,7 +16,10 @@ async fn send_at_once(caller: &Caller, key: &str, order: &Value, times: usize) -
 
 /// How many of the answers say that they are the first.
 fn firsts(answers: &[Response]) -> usize {
-    answers.iter().filter(|answer| answer.header("idempotent-replayed") == Some("false")).count()
+    answers
+        .iter()
+        .filter(|answer| answer.header("idempotent-replayed") == Some("false"))
+        .count()
 }
 
 on_both_databases! {

@@ -30,14 +30,23 @@ fn bytes(caller: &Caller, key: &str) -> Vec<u8> {
 
 /// The headers of the transport and of the present request. `Idempotency-Expires` is one of them
 /// while an operation is not final: its window begins anew with every answer.
-const OWN: &[&str] = &["date", "x-trace-id", "idempotent-replayed", "idempotency-expires"];
+const OWN: &[&str] = &[
+    "date",
+    "x-trace-id",
+    "idempotent-replayed",
+    "idempotency-expires",
+];
 
 /// Says that `replay` is `first` again: status, bytes, and every header but those in [`OWN`].
 fn is_replay_of(replay: &Response, first: &Response) {
     assert_eq!((replay.status, replay.text()), (first.status, first.text()));
     let recorded = |answer: &Response| -> BTreeSet<(String, Vec<u8>)> {
-        let all = answer.headers.iter().map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()));
-        all.filter(|(name, _)| !OWN.contains(&name.as_str())).collect()
+        let all = answer
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()));
+        all.filter(|(name, _)| !OWN.contains(&name.as_str()))
+            .collect()
     };
     assert_eq!(recorded(replay), recorded(first));
     assert_eq!(first.header("idempotent-replayed"), Some("false"));

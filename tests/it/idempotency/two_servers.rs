@@ -12,7 +12,9 @@ use support::database::{Database, Dialect};
 use support::http::{Caller, Response, send};
 use support::orders::{Tally, smallest};
 use support::process::{self, Process};
-use support::transaction::{OpenTransaction, hang_at_outbox_insert, until_waiting, until_write_locked};
+use support::transaction::{
+    OpenTransaction, hang_at_outbox_insert, until_waiting, until_write_locked,
+};
 use support::world::{World, on_both_databases, on_postgres};
 
 /// Sends the smallest order while the test goes on; a connection that breaks is no answer.
@@ -21,16 +23,32 @@ fn post_meanwhile(caller: &Caller, key: &str) -> rt::task::JoinHandle<Option<Res
     rt::spawn(async move {
         let response = request.send().await.ok()?;
         let (status, headers) = (response.status(), response.headers().clone());
-        Some(Response { status, headers, body: response.bytes().await.ok()?.to_vec() })
+        Some(Response {
+            status,
+            headers,
+            body: response.bytes().await.ok()?.to_vec(),
+        })
     })
 }
 
 /// A client of the process, with a key that the program itself has issued.
 fn client_of(process: &Process, database: &Database) -> Caller {
-    let arguments = ["key", "add", "--tenant", "acme", "--client", "shop", "--scopes", "orders:write,orders:read"];
+    let arguments = [
+        "key",
+        "add",
+        "--tenant",
+        "acme",
+        "--client",
+        "shop",
+        "--scopes",
+        "orders:write,orders:read",
+    ];
     let made = process::run(database.url(), &arguments, &[]);
     assert!(made.status.success(), "{made:?}");
-    let api_key = String::from_utf8(made.stdout).expect("a key is text").trim_end().to_owned();
+    let api_key = String::from_utf8(made.stdout)
+        .expect("a key is text")
+        .trim_end()
+        .to_owned();
     Caller::new(process.address(), Some(api_key))
 }
 

@@ -60,8 +60,11 @@ impl Fixture {
         let app = Rc::new(init_service(app).await);
         let ask = move |request: TestRequest| {
             let app = Rc::clone(&app);
-            let answer: LocalBoxFuture<'static, ServiceResponse> =
-                Box::pin(async move { app.call(request.to_request()).await.expect("an answer is no error") });
+            let answer: LocalBoxFuture<'static, ServiceResponse> = Box::pin(async move {
+                app.call(request.to_request())
+                    .await
+                    .expect("an answer is no error")
+            });
             answer
         };
         let ask: Rc<dyn Fn(TestRequest) -> LocalBoxFuture<'static, ServiceResponse>> = Rc::new(ask);
@@ -71,30 +74,55 @@ impl Fixture {
             let answer: LocalBoxFuture<'static, Answer> = Box::pin(async move {
                 let response = response.await;
                 let status = response.status().as_u16();
-                let body = to_bytes(response.into_body()).await.unwrap_or_else(|_| panic!("the body is whole"));
-                (status, serde_json::from_slice(&body).expect("every answer here is JSON"))
+                let body = to_bytes(response.into_body())
+                    .await
+                    .unwrap_or_else(|_| panic!("the body is whole"));
+                (
+                    status,
+                    serde_json::from_slice(&body).expect("every answer here is JSON"),
+                )
             });
             answer
         };
-        Self { database, api_key, state, ask, call: Rc::new(call), watching }
+        Self {
+            database,
+            api_key,
+            state,
+            ask,
+            call: Rc::new(call),
+            watching,
+        }
     }
 
     fn post(&self, key: &str) -> impl Future<Output = Answer> + use<> {
-        let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", key));
+        let request = TestRequest::post()
+            .uri("/v1/orders")
+            .insert_header(("Idempotency-Key", key));
         (self.call)(self.with_api_key(request).set_json(smallest()))
     }
 
     /// Sends an order of about 40 kB.
     fn post_large(&self, key: &str) -> impl Future<Output = Answer> + use<> {
         let order = with(&json!({"discounts": vec![json!({"code": "€".repeat(255)}); 50]}));
-        let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", key));
+        let request = TestRequest::post()
+            .uri("/v1/orders")
+            .insert_header(("Idempotency-Key", key));
         (self.call)(self.with_api_key(request).set_json(order))
     }
 
     fn post_as_other_tenant(&self, key: &str) -> impl Future<Output = Answer> + use<> {
-        let bearer = format!("Bearer {}", issue_api_key(&self.database, "other", CLIENT, SCOPES));
-        let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", key));
-        (self.call)(request.insert_header(("Authorization", bearer)).set_json(smallest()))
+        let bearer = format!(
+            "Bearer {}",
+            issue_api_key(&self.database, "other", CLIENT, SCOPES)
+        );
+        let request = TestRequest::post()
+            .uri("/v1/orders")
+            .insert_header(("Idempotency-Key", key));
+        (self.call)(
+            request
+                .insert_header(("Authorization", bearer))
+                .set_json(smallest()),
+        )
     }
 
     fn with_api_key(&self, request: TestRequest) -> TestRequest {
@@ -174,7 +202,9 @@ on_both_databases! {
 /// Locks a table of PostgreSQL until the result is dropped.
 fn lock_table(database: &Database, table: &str) -> PgConnection {
     let mut connection = PgConnection::establish(database.url()).expect("the database opens");
-    connection.batch_execute(&format!("BEGIN; LOCK TABLE {table}")).expect("nobody else holds it");
+    connection
+        .batch_execute(&format!("BEGIN; LOCK TABLE {table}"))
+        .expect("nobody else holds it");
     connection
 }
 
@@ -249,11 +279,16 @@ on_both_databases! {
 /// Connects a shop, and builds a signed webhook from it.
 fn webhook(fixture: &Fixture) -> TestRequest {
     let mut db = Db::open(&fixture.state.config.database).expect("the database opens");
-    let woo = shop::new(&mut db, TENANT, "woo", "woocommerce", SECRET.0).expect("the shop is valid");
+    let woo =
+        shop::new(&mut db, TENANT, "woo", "woocommerce", SECRET.0).expect("the shop is valid");
     save_shop(&mut db, woo.clone()).expect("the shop is stored");
     let Capture { headers, body } = Capture::signed("coupon.created", &json!({}));
-    let request = TestRequest::post().uri(&format!("/v1/shops/{}", woo.path)).set_payload(body);
-    headers.into_iter().fold(request, TestRequest::insert_header)
+    let request = TestRequest::post()
+        .uri(&format!("/v1/shops/{}", woo.path))
+        .set_payload(body);
+    headers
+        .into_iter()
+        .fold(request, TestRequest::insert_header)
 }
 
 #[actix_web::test]
@@ -273,8 +308,16 @@ async fn the_service_is_not_ready_while_a_table_of_a_new_order_is_locked() {
 async fn concurrent_readiness_checks_share_one_probe() {
     let fixture = Fixture::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
     // A sequence counts also what is rolled back.
-    fixture.database.execute("ALTER TABLE claims ADD COLUMN number SERIAL");
-    let answers = join_all((0..200).map(|_| (fixture.call)(TestRequest::get().uri("/readyz")))).await;
+    fixture
+        .database
+        .execute("ALTER TABLE claims ADD COLUMN number SERIAL");
+    let answers =
+        join_all((0..200).map(|_| (fixture.call)(TestRequest::get().uri("/readyz")))).await;
     assert!(answers.iter().all(|(status, _)| *status == 200));
-    assert_eq!(fixture.database.rows("SELECT last_value < 10 AS few FROM claims_number_seq"), [json!({"few": true})]);
+    assert_eq!(
+        fixture
+            .database
+            .rows("SELECT last_value < 10 AS few FROM claims_number_seq"),
+        [json!({"few": true})]
+    );
 }

@@ -16,7 +16,8 @@ fn json(text: &str) -> Json {
 
 #[track_caller]
 fn taken(text: &str) -> Order {
-    Order::parse(&json(text)).unwrap_or_else(|violations| panic!("{text} was rejected: {violations:#?}"))
+    Order::parse(&json(text))
+        .unwrap_or_else(|violations| panic!("{text} was rejected: {violations:#?}"))
 }
 
 #[track_caller]
@@ -30,7 +31,10 @@ fn rejected(text: &str) -> Vec<Violation> {
 /// The violations as `pointer code`, which is what clients branch on.
 #[track_caller]
 fn codes(text: &str) -> Vec<String> {
-    rejected(text).iter().map(|violation| format!("{} {}", violation.pointer, violation.code)).collect()
+    rejected(text)
+        .iter()
+        .map(|violation| format!("{} {}", violation.pointer, violation.code))
+        .collect()
 }
 
 /// A valid order with `members` added to it.

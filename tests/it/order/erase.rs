@@ -38,7 +38,19 @@ fn order_of_zuzana(number: u32) -> Value {
 }
 
 fn erase(database: &Database, whose: [&str; 2]) -> Output {
-    process::run(database.url(), &["erase", "--tenant", TENANT, whose[0], whose[1], "--reason", "Letter 17"], &[])
+    process::run(
+        database.url(),
+        &[
+            "erase",
+            "--tenant",
+            TENANT,
+            whose[0],
+            whose[1],
+            "--reason",
+            "Letter 17",
+        ],
+        &[],
+    )
 }
 
 /// What a rejection says: one line.
@@ -51,7 +63,10 @@ fn rejected(output: &Output) -> String {
 
 fn erased(output: &Output, orders: u32) {
     let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && said.starts_with(&format!("{orders} orders ")), "{output:?}");
+    assert!(
+        output.status.success() && said.starts_with(&format!("{orders} orders ")),
+        "{output:?}"
+    );
 }
 
 /// The tables that still hold the name.
@@ -67,7 +82,8 @@ fn assert_erased_from_the_file(database: &Database) {
     if database.dialect() == Dialect::Sqlite {
         let file = || {
             database.execute("PRAGMA wal_checkpoint(TRUNCATE)");
-            std::fs::read(database.url().trim_start_matches("sqlite://")).expect("the file is there")
+            std::fs::read(database.url().trim_start_matches("sqlite://"))
+                .expect("the file is there")
         };
         let has_name = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_lowercase().contains(NAME);
         assert!(!file().chunks(4096).map(behind_the_gap).any(has_name));
@@ -80,30 +96,53 @@ fn assert_erased_from_the_file(database: &Database) {
 /// (<https://sqlite.org/fileformat.html>, 1.6).
 fn behind_the_gap(page: &[u8]) -> &[u8] {
     let is_of_a_tree = [2, 5, 10, 13].contains(&page[0]);
-    &page[if is_of_a_tree { u16::from_be_bytes([page[5], page[6]]).into() } else { 0 }..]
+    &page[if is_of_a_tree {
+        u16::from_be_bytes([page[5], page[6]]).into()
+    } else {
+        0
+    }..]
 }
 
 /// A shop and person on duty in one, whose ERP and mail server speak of the customer, too. Returns
 /// the order's id and operation.
-async fn order_with_full_history(world: &World, erp: &FakeErp, server: &FakeSmtp, anna: &Caller) -> (String, Value) {
+async fn order_with_full_history(
+    world: &World,
+    erp: &FakeErp,
+    server: &FakeSmtp,
+    anna: &Caller,
+) -> (String, Value) {
     let relay = ManualRelay::new(world, &[]);
     connect(world, TENANT, erp, "lookup");
     connect_mail(world, TENANT, server);
     erp.script(&[Step::Reject("Zuzana has not paid her last order")]);
-    let made = anna.post("/v1/orders", "one", &order_of_zuzana(1)).await.expect(201).json();
+    let made = anna
+        .post("/v1/orders", "one", &order_of_zuzana(1))
+        .await
+        .expect(201)
+        .json();
     relay.drain(world).await;
-    let retry = format!("/v1/operations/{}/retry", made["operationId"].as_str().expect("an id"));
-    anna.post(&retry, "retry", &json!({"reason": "Zuzana has paid now"})).await.expect(200);
+    let retry = format!(
+        "/v1/operations/{}/retry",
+        made["operationId"].as_str().expect("an id")
+    );
+    anna.post(&retry, "retry", &json!({"reason": "Zuzana has paid now"}))
+        .await
+        .expect(200);
     relay.drain(world).await;
     let order_id = made["orderId"].as_str().expect("an id").to_owned();
-    let payment =
-        json!({"orderId": order_id, "amount": "39.90", "currency": "EUR", "method": "card", "reference": "ch_1"});
-    anna.post("/v1/payments", "paid", &payment).await.expect(201);
+    let payment = json!({"orderId": order_id, "amount": "39.90", "currency": "EUR", "method": "card", "reference": "ch_1"});
+    anna.post("/v1/payments", "paid", &payment)
+        .await
+        .expect(201);
     let refund = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "reason": "Zuzana's cup was broken"});
-    anna.post("/v1/refunds", "refunded", &refund).await.expect(201);
+    anna.post("/v1/refunds", "refunded", &refund)
+        .await
+        .expect(201);
     let shipment = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "carrier": "DHL", "trackingNumber": "ZUZANA-1",
         "trackingUrl": "https://carrier.example/zuzana"});
-    anna.post("/v1/shipments", "shipped", &shipment).await.expect(201);
+    anna.post("/v1/shipments", "shipped", &shipment)
+        .await
+        .expect(201);
     let mail = json!({"orderId": order_id, "template": "order-confirmation"});
     anna.post("/v1/messages", "mail", &mail).await.expect(201);
     relay.drain(world).await;

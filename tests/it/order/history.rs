@@ -13,8 +13,15 @@ use support::world::{CLIENT, TENANT, World, on_either_database};
 
 /// A shop that may do everything but decide, and a person who decides.
 fn shop_and_person(world: &World) -> (Caller, Caller) {
-    let shop = world.caller(TENANT, CLIENT, &["orders:write", "payments:write", "messages:write"]);
-    (shop, world.caller(TENANT, "anna", &["operations:read", "operations:manage"]))
+    let shop = world.caller(
+        TENANT,
+        CLIENT,
+        &["orders:write", "payments:write", "messages:write"],
+    );
+    (
+        shop,
+        world.caller(TENANT, "anna", &["operations:read", "operations:manage"]),
+    )
 }
 
 /// Sends a command; returns the id of its operation.
@@ -24,14 +31,34 @@ async fn command(caller: &Caller, path: &str, key: &str, body: &Value) -> Value 
 
 /// The events of an order without their times, which are in order.
 async fn history(caller: &Caller, order: &str) -> Vec<Value> {
-    let mut history = caller.get(&format!("{order}/history")).await.expect(200).json();
-    assert_eq!(history["links"], json!({"self": format!("{order}/history"), "order": order}));
-    let events = history["events"].as_array_mut().expect("a history has events");
-    assert!(events.is_sorted_by_key(|event| event["at"].as_str().expect("every event has a time").to_owned()));
+    let mut history = caller
+        .get(&format!("{order}/history"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        history["links"],
+        json!({"self": format!("{order}/history"), "order": order})
+    );
+    let events = history["events"]
+        .as_array_mut()
+        .expect("a history has events");
+    assert!(events.is_sorted_by_key(|event| {
+        event["at"]
+            .as_str()
+            .expect("every event has a time")
+            .to_owned()
+    }));
     for event in &mut *events {
-        event.as_object_mut().expect("an event is an object").remove("at");
+        event
+            .as_object_mut()
+            .expect("an event is an object")
+            .remove("at");
         if let Some(attempt) = event.get_mut("attempt").and_then(Value::as_object_mut) {
-            assert!(attempt.remove("endedAt").is_some_and(|end| end.is_string()), "no attempt is under way");
+            assert!(
+                attempt.remove("endedAt").is_some_and(|end| end.is_string()),
+                "no attempt is under way"
+            );
         }
     }
     events.clone()

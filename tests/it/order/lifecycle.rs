@@ -137,29 +137,52 @@ const FROM_THE_ERP: &[Row<ErpCase>] = &[
 /// Checks that each case matches one row and has its result, and that no row is unused.
 fn check<Case: Copy + Debug>(table: &[Row<Case>], cases: &[Case], result: impl Fn(Case) -> String) {
     for &case in cases {
-        let expected: Vec<&str> = table.iter().filter(|(matches, _)| matches(case)).map(|(_, row)| *row).collect();
+        let expected: Vec<&str> = table
+            .iter()
+            .filter(|(matches, _)| matches(case))
+            .map(|(_, row)| *row)
+            .collect();
         assert_eq!([result(case)], expected[..], "{case:?}");
     }
-    let unused = table.iter().position(|(matches, _)| !cases.iter().any(|case| matches(*case)));
+    let unused = table
+        .iter()
+        .position(|(matches, _)| !cases.iter().any(|case| matches(*case)));
     assert_eq!(unused, None, "this row matches no case");
 }
 
 #[test]
 fn a_cancelled_sale_is_not_followed_while_the_customer_has_a_removed_line() {
-    let case =
-        ErpCase { sale: Sale::CancelledLate, state: OrderState::Confirmed, refunds: Refunds::None, is_current: true };
-    let mut sale = ChangedSale { returns: vec!["IN/1".to_owned()], ..case.changed_sale() };
-    let removed = SoldLine { id: 99, line_id: Some("removed".to_owned()), ..sale.lines[0].clone() };
+    let case = ErpCase {
+        sale: Sale::CancelledLate,
+        state: OrderState::Confirmed,
+        refunds: Refunds::None,
+        is_current: true,
+    };
+    let mut sale = ChangedSale {
+        returns: vec!["IN/1".to_owned()],
+        ..case.changed_sale()
+    };
+    let removed = SoldLine {
+        id: 99,
+        line_id: Some("removed".to_owned()),
+        ..sale.lines[0].clone()
+    };
     sale.lines[0].returned = Decimal::ONE;
     assert_eq!(describe(&sale, &case.facts()), "return 1 cancel");
     sale.lines.push(removed);
-    assert_eq!(describe(&sale, &case.facts()), "return 1 !cancelled_after_shipping");
+    assert_eq!(
+        describe(&sale, &case.facts()),
+        "return 1 !cancelled_after_shipping"
+    );
 }
 
 #[test]
 fn another_issue_hides_only_the_differences_that_it_can_explain() {
     use order_service::issues::{Issue, IssueCode as C, IssueList, State};
-    let ledger = Ledger { state: OrderState::Confirmed, ..Ledger::new(order(2)) };
+    let ledger = Ledger {
+        state: OrderState::Confirmed,
+        ..Ledger::new(order(2))
+    };
     for (other, state, kinds, is_raised) in [
         (C::RefundNotSent, State::Open, "net_sale", false),
         (C::RefundNotSent, State::Closed, "net_sale", true),
@@ -170,11 +193,20 @@ fn another_issue_hides_only_the_differences_that_it_can_explain() {
         (C::ShortDelivery, State::Closed, "shortfall", false),
         (C::ShortDelivery, State::Closed, "shortfall net_sale", true),
     ] {
-        let found: Vec<_> = kinds.split(' ').map(|kind| json!({"kind": kind, "shop": 2, "erp": 1})).collect();
-        let comparison = read(&json!({"books": {"total": 1, "toInvoice": 1, "reversed": 0}, "differences": found}));
+        let found: Vec<_> = kinds
+            .split(' ')
+            .map(|kind| json!({"kind": kind, "shop": 2, "erp": 1}))
+            .collect();
+        let comparison = read(
+            &json!({"books": {"total": 1, "toInvoice": 1, "reversed": 0}, "differences": found}),
+        );
         let mut issues = IssueList(vec![(Issue::new(other), state)]);
         differences::review(&mut issues, &comparison, &ledger, Capabilities::ALL, false);
-        assert_eq!(issues.has_open(C::COMPARED), is_raised, "{other}, {state}: {kinds}");
+        assert_eq!(
+            issues.has_open(C::COMPARED),
+            is_raised,
+            "{other}, {state}: {kinds}"
+        );
     }
 }
 
@@ -184,16 +216,25 @@ fn every_state_of_the_shop_has_exactly_one_result() {
     for (shop, ours) in pairs(Shop::ALL, Ours::ALL) {
         for (refunds, shipped) in pairs(Refunds::ALL, Fulfilment::ALL) {
             let flags = pairs(&[false, true], &[false, true]).into_iter();
-            cases.extend(flags.map(|(paid, capable)| ShopCase { shop, ours, paid, refunds, shipped, capable }));
+            cases.extend(flags.map(|(paid, capable)| ShopCase {
+                shop,
+                ours,
+                paid,
+                refunds,
+                shipped,
+                capable,
+            }));
         }
     }
     cases.retain(|case| case.is_possible());
     // The inbox performs the first action, and plans again.
-    check(FROM_THE_SHOP, &cases, |case| match inbox::plan(&case.facts()).first() {
-        None => String::new(),
-        Some(inbox::Action::Submit(step, _)) => step.to_string().split('-').take(1).collect(),
-        Some(inbox::Action::Raise(issue)) => format!("!{}", issue.code),
-        Some(lookup) => format!("{lookup:?}"),
+    check(FROM_THE_SHOP, &cases, |case| {
+        match inbox::plan(&case.facts()).first() {
+            None => String::new(),
+            Some(inbox::Action::Submit(step, _)) => step.to_string().split('-').take(1).collect(),
+            Some(inbox::Action::Raise(issue)) => format!("!{}", issue.code),
+            Some(lookup) => format!("{lookup:?}"),
+        }
     });
 }
 
@@ -211,44 +252,77 @@ fn every_state_of_the_erp_has_exactly_one_result() {
     ];
     for (sale, state) in pairs(Sale::ALL, &states) {
         let rest = pairs(Refunds::ALL, &[false, true]).into_iter();
-        cases.extend(rest.map(|(refunds, is_current)| ErpCase { sale, state, refunds, is_current }));
+        cases.extend(rest.map(|(refunds, is_current)| ErpCase {
+            sale,
+            state,
+            refunds,
+            is_current,
+        }));
     }
-    check(FROM_THE_ERP, &cases, |case| describe(&case.changed_sale(), &case.facts()));
+    check(FROM_THE_ERP, &cases, |case| {
+        describe(&case.changed_sale(), &case.facts())
+    });
 }
 
 #[test]
 fn a_kit_counts_when_it_is_complete_and_does_not_finish_the_order_early() {
-    let case =
-        ErpCase { sale: Sale::FirstParcel, state: OrderState::Confirmed, refunds: Refunds::None, is_current: true };
+    let case = ErpCase {
+        sale: Sale::FirstParcel,
+        state: OrderState::Confirmed,
+        refunds: Refunds::None,
+        is_current: true,
+    };
     // Two kits are ordered, and the first parcel has four components.
     for (complete_kits, expected) in [(0, "ship 0"), (1, "ship 1")] {
         let mut sale = case.changed_sale();
-        (sale.lines[0].moves, sale.lines[0].kits_delivered) = (vec![(1, 4.into())], Some(complete_kits.into()));
+        (sale.lines[0].moves, sale.lines[0].kits_delivered) =
+            (vec![(1, 4.into())], Some(complete_kits.into()));
         assert_eq!(describe(&sale, &case.facts()), expected);
     }
 }
 
 #[test]
 fn no_tracking_number_or_parcel_is_dropped_without_an_issue() {
-    let case =
-        ErpCase { sale: Sale::FirstParcel, state: OrderState::Confirmed, refunds: Refunds::None, is_current: true };
+    let case = ErpCase {
+        sale: Sale::FirstParcel,
+        state: OrderState::Confirmed,
+        refunds: Refunds::None,
+        is_current: true,
+    };
     let mut sale = case.changed_sale();
     sale.parcels[0].tracking_numbers = (0..40).map(|number| format!("{number:020}")).collect();
-    let numbers = erp::plan(&sale, &case.facts()).into_iter().filter_map(|action| match action {
-        erp::Action::Ship(shipment) => Some(shipment.tracking_number.expect("each has numbers")),
-        erp::Action::Compare(_) => None,
-        other => panic!("{other:?}"),
-    });
-    assert_eq!(numbers.collect::<Vec<_>>().join(", "), sale.parcels[0].tracking_numbers.join(", "));
+    let numbers = erp::plan(&sale, &case.facts())
+        .into_iter()
+        .filter_map(|action| match action {
+            erp::Action::Ship(shipment) => {
+                Some(shipment.tracking_number.expect("each has numbers"))
+            }
+            erp::Action::Compare(_) => None,
+            other => panic!("{other:?}"),
+        });
+    assert_eq!(
+        numbers.collect::<Vec<_>>().join(", "),
+        sale.parcels[0].tracking_numbers.join(", ")
+    );
 
     sale.parcels = (1..=102).map(parcel).collect();
     let actions = erp::plan(&sale, &case.facts());
-    let Some(erp::Action::Raise(issue)) = actions.get(100) else { panic!("{:?}", actions.last()) };
-    assert!(issue.text().starts_with("The parcel OUT/101, OUT/102 did not reach the shop."), "{}", issue.text());
+    let Some(erp::Action::Raise(issue)) = actions.get(100) else {
+        panic!("{:?}", actions.last())
+    };
+    assert!(
+        issue
+            .text()
+            .starts_with("The parcel OUT/101, OUT/102 did not reach the shop."),
+        "{}",
+        issue.text()
+    );
 }
 
 fn pairs<A: Copy, B: Copy>(one: &[A], other: &[B]) -> Vec<(A, B)> {
-    one.iter().flat_map(|a| other.iter().map(|b| (*a, *b))).collect()
+    one.iter()
+        .flat_map(|a| other.iter().map(|b| (*a, *b)))
+        .collect()
 }
 
 fn read<T: Body>(body: &Value) -> T {
@@ -282,7 +356,13 @@ impl Refunds {
                 "orderId": "o", "externalRefundId": "8", "currency": "EUR", "amount": amount.to_string(),
                 "items": [{"lineId": "1", "qty": 1}],
             }));
-            ledger.adopt_refunds(vec![(Some("ref_8".to_owned()), Refund { refunded_at: Some(at(2)), ..refund })]);
+            ledger.adopt_refunds(vec![(
+                Some("ref_8".to_owned()),
+                Refund {
+                    refunded_at: Some(at(2)),
+                    ..refund
+                },
+            )]);
         }
         ledger
     }
@@ -290,11 +370,17 @@ impl Refunds {
 
 impl ShopCase {
     fn is_purchased(self) -> bool {
-        matches!(self.shop, Shop::Processing | Shop::Edited | Shop::Paid | Shop::RefundAdded | Shop::RefundDeleted)
+        matches!(
+            self.shop,
+            Shop::Processing | Shop::Edited | Shop::Paid | Shop::RefundAdded | Shop::RefundDeleted
+        )
     }
 
     fn is_active(self) -> bool {
-        matches!(self.ours, Ours::Accepted | Ours::Rejected | Ours::Held | Ours::Confirmed)
+        matches!(
+            self.ours,
+            Ours::Accepted | Ours::Rejected | Ours::Held | Ours::Confirmed
+        )
     }
 
     /// Whether it is refunded in full before its last parcel. The shop's status need not say so.
@@ -302,7 +388,10 @@ impl ShopCase {
         self.is_active()
             && self.refunds == Refunds::Full
             && self.shipped != Fulfilment::Shipped
-            && !matches!(self.shop, Shop::Edited | Shop::RefundDeleted | Shop::Cancelled | Shop::Deleted)
+            && !matches!(
+                self.shop,
+                Shop::Edited | Shop::RefundDeleted | Shop::Cancelled | Shop::Deleted
+            )
     }
 
     fn goes_on(self) -> bool {
@@ -330,9 +419,19 @@ impl ShopCase {
 
     /// The shop's order before and after its change.
     fn snapshots(self) -> (Snapshot, Snapshot) {
-        let payment = ShopPayment { paid_at: at(1), method: "card".into(), reference: "pi_1".into(), deferred: false };
-        let refund =
-            |id: &str, amount| ShopRefund { id: id.into(), amount, reason: None, refunded_at: None, lines: Vec::new() };
+        let payment = ShopPayment {
+            paid_at: at(1),
+            method: "card".into(),
+            reference: "pi_1".into(),
+            deferred: false,
+        };
+        let refund = |id: &str, amount| ShopRefund {
+            id: id.into(),
+            amount,
+            reason: None,
+            refunded_at: None,
+            lines: Vec::new(),
+        };
         let with_refunds = |refunds: Vec<ShopRefund>, snapshot| Snapshot {
             refund_ids: refunds.iter().map(|refund| refund.id.clone()).collect(),
             refunds: Some(refunds),
@@ -340,7 +439,11 @@ impl ShopCase {
         };
         let earlier = Vec::from_iter(self.refunds.amount().map(|amount| refund("8", amount)));
         let before = Snapshot {
-            stage: if self.was_cancelled_in_shop() { Stage::Cancelled } else { Stage::Purchased },
+            stage: if self.was_cancelled_in_shop() {
+                Stage::Cancelled
+            } else {
+                Stage::Purchased
+            },
             status: "any".to_owned(),
             modified_at: Some(at(1)),
             order: Ok(order(2)),
@@ -348,21 +451,48 @@ impl ShopCase {
             payment: self.paid.then(|| payment.clone()),
             ..with_refunds(earlier.clone(), Snapshot::default())
         };
-        let now = Snapshot { stage: Stage::Purchased, modified_at: Some(at(5)), ..before.clone() };
+        let now = Snapshot {
+            stage: Stage::Purchased,
+            modified_at: Some(at(5)),
+            ..before.clone()
+        };
         let now = match self.shop {
             Shop::Processing => now,
-            Shop::Edited => {
-                Snapshot { order: Ok(order(3)), total: now.total.map(|(_, euro)| (30.into(), euro)), ..now }
-            }
-            Shop::Paid => Snapshot { payment: Some(payment), ..now },
+            Shop::Edited => Snapshot {
+                order: Ok(order(3)),
+                total: now.total.map(|(_, euro)| (30.into(), euro)),
+                ..now
+            },
+            Shop::Paid => Snapshot {
+                payment: Some(payment),
+                ..now
+            },
             Shop::RefundAdded => with_refunds([earlier, vec![refund("9", 5.into())]].concat(), now),
             Shop::RefundDeleted => with_refunds(Vec::new(), now),
-            Shop::Deleted => Snapshot { deleted: true, ..now },
-            Shop::Pending => Snapshot { stage: Stage::Open, ..now },
-            Shop::Failed => Snapshot { stage: Stage::Failed, ..now },
-            Shop::Cancelled => Snapshot { stage: Stage::Cancelled, ..now },
-            Shop::Refunded => Snapshot { stage: Stage::Refunded, ..now },
-            Shop::Custom => Snapshot { stage: Stage::Unknown, ..now },
+            Shop::Deleted => Snapshot {
+                deleted: true,
+                ..now
+            },
+            Shop::Pending => Snapshot {
+                stage: Stage::Open,
+                ..now
+            },
+            Shop::Failed => Snapshot {
+                stage: Stage::Failed,
+                ..now
+            },
+            Shop::Cancelled => Snapshot {
+                stage: Stage::Cancelled,
+                ..now
+            },
+            Shop::Refunded => Snapshot {
+                stage: Stage::Refunded,
+                ..now
+            },
+            Shop::Custom => Snapshot {
+                stage: Stage::Unknown,
+                ..now
+            },
         };
         (before, now)
     }
@@ -405,9 +535,21 @@ impl ShopCase {
         let ((before, current), ours) = (self.snapshots(), self.our_order());
         let key_retention = Duration::from_hours(1_000);
         inbox::Facts {
-            shop: ShopFacts { has_api: true, is_notified: true, key_retention, ..ShopFacts::default() },
-            erp: if self.capable { Capabilities::ALL } else { Capabilities::default() },
-            results: inbox::Results { refunds: current.refunds.clone().map(Ok), ..inbox::Results::default() },
+            shop: ShopFacts {
+                has_api: true,
+                is_notified: true,
+                key_retention,
+                ..ShopFacts::default()
+            },
+            erp: if self.capable {
+                Capabilities::ALL
+            } else {
+                Capabilities::default()
+            },
+            results: inbox::Results {
+                refunds: current.refunds.clone().map(Ok),
+                ..inbox::Results::default()
+            },
             previous: ours.as_ref().map(|_| before),
             current,
             ours,
@@ -420,27 +562,53 @@ impl ShopCase {
 
 fn parcel(id: i64) -> Parcel {
     let number = format!("OUT/{id}");
-    Parcel { id, number, carrier: None, tracking_numbers: Vec::new(), tracking_url: None, shipped_at: None }
+    Parcel {
+        id,
+        number,
+        carrier: None,
+        tracking_numbers: Vec::new(),
+        tracking_url: None,
+        shipped_at: None,
+    }
 }
 
 /// The plan for a sale. A shipment is described by its number of pieces.
 fn describe(sale: &ChangedSale, facts: &erp::Facts) -> String {
-    let actions = erp::plan(sale, facts).into_iter().map(|action| match action {
-        erp::Action::Ship(shipment) => {
-            let pieces: Decimal = shipment.items.iter().map(|item| item.qty).sum();
-            format!("ship {pieces}{}", if shipment.last == Some(true) { " last" } else { "" })
-        }
-        erp::Action::Return(returns) => {
-            format!("return {}", returns.items.iter().map(|item| item.qty).sum::<Decimal>())
-        }
-        erp::Action::Raise(issue) => format!("!{}", issue.code),
-        erp::Action::Compare(comparison) => {
-            let issues = differences::issues_of(&comparison, &facts.ledger);
-            issues.iter().map(|issue| format!("!{}", issue.code)).collect::<Vec<_>>().join(" ")
-        }
-        other => format!("{other:?}").to_lowercase(),
-    });
-    actions.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" ")
+    let actions = erp::plan(sale, facts)
+        .into_iter()
+        .map(|action| match action {
+            erp::Action::Ship(shipment) => {
+                let pieces: Decimal = shipment.items.iter().map(|item| item.qty).sum();
+                format!(
+                    "ship {pieces}{}",
+                    if shipment.last == Some(true) {
+                        " last"
+                    } else {
+                        ""
+                    }
+                )
+            }
+            erp::Action::Return(returns) => {
+                format!(
+                    "return {}",
+                    returns.items.iter().map(|item| item.qty).sum::<Decimal>()
+                )
+            }
+            erp::Action::Raise(issue) => format!("!{}", issue.code),
+            erp::Action::Compare(comparison) => {
+                let issues = differences::issues_of(&comparison, &facts.ledger);
+                issues
+                    .iter()
+                    .map(|issue| format!("!{}", issue.code))
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            }
+            other => format!("{other:?}").to_lowercase(),
+        });
+    actions
+        .filter(|text| !text.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 impl ErpCase {
@@ -488,7 +656,11 @@ impl ErpCase {
 
     fn facts(self) -> erp::Facts {
         let (recorded, items) = (self.parcels().1, json!([{"lineId": "1", "qty": 1}]));
-        let shipment = |id| read(&json!({"orderId": "o", "externalShipmentId": format!("OUT/{id}"), "items": items}));
+        let shipment = |id| {
+            read(
+                &json!({"orderId": "o", "externalShipmentId": format!("OUT/{id}"), "items": items}),
+            )
+        };
         let ledger = Ledger {
             state: self.state,
             shipments: (1..=recorded).map(shipment).collect(),

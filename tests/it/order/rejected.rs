@@ -12,16 +12,33 @@ use support::world::{World, on_either_database};
 
 /// An order that the ERP rejected, with a payment that waits for it: the order, its operation, and
 /// that of the payment.
-async fn rejected(world: &World, erp: &FakeErp, relay: &ManualRelay) -> (Caller, String, String, String) {
+async fn rejected(
+    world: &World,
+    erp: &FakeErp,
+    relay: &ManualRelay,
+) -> (Caller, String, String, String) {
     let shop = shop_with(world, erp, "lookup");
     erp.script(&[Step::Status(422)]);
     let (order_id, operation_id) = create(&shop, "1").await;
     let payment = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "method": "card"});
-    let payment = shop.post("/v1/payments", "p", &payment).await.expect(201).json();
+    let payment = shop
+        .post("/v1/payments", "p", &payment)
+        .await
+        .expect(201)
+        .json();
     relay.drain(world).await;
     assert_eq!(order(&shop, &order_id).await["status"], "rejected");
-    assert_eq!(list(&shop).await.len(), 1, "the order, without the payment behind it");
-    (shop, order_id, operation_id, payment["operationId"].as_str().expect("an id").to_owned())
+    assert_eq!(
+        list(&shop).await.len(),
+        1,
+        "the order, without the payment behind it"
+    );
+    (
+        shop,
+        order_id,
+        operation_id,
+        payment["operationId"].as_str().expect("an id").to_owned(),
+    )
 }
 
 async fn put_again(shop: &Caller, order_id: &str, tag: &str) -> Response {
@@ -29,11 +46,22 @@ async fn put_again(shop: &Caller, order_id: &str, tag: &str) -> Response {
         "customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR", "channel": "web", "externalOrderId": "1",
     });
     let request = shop.request(Method::PUT, &format!("/v1/orders/{order_id}"));
-    send(request.header("Idempotency-Key", format!("put-{tag}")).header("If-Match", tag).json(&body)).await
+    send(
+        request
+            .header("Idempotency-Key", format!("put-{tag}"))
+            .header("If-Match", tag)
+            .json(&body),
+    )
+    .await
 }
 
 async fn decide(shop: &Caller, operation_id: &str, what: &str, body: Value) -> Response {
-    shop.post(&format!("/v1/operations/{operation_id}/{what}"), &format!("{what}-{operation_id}"), &body).await
+    shop.post(
+        &format!("/v1/operations/{operation_id}/{what}"),
+        &format!("{what}-{operation_id}"),
+        &body,
+    )
+    .await
 }
 
 on_either_database! {

@@ -27,8 +27,19 @@ const LAYERS: &[&str] = &[
 
 const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
 /// The modules that may use Diesel. There is no repository layer: a read handler has its own query.
-const STORAGE: &[&str] =
-    &["desk", "api", "workers", "commands", "order", "issues", "outbox", "idempotency", "store", "db", "id"];
+const STORAGE: &[&str] = &[
+    "desk",
+    "api",
+    "workers",
+    "commands",
+    "order",
+    "issues",
+    "outbox",
+    "idempotency",
+    "store",
+    "db",
+    "id",
+];
 
 /// Crates by name prefix, and the modules that may use them.
 const CRATES: &[(&str, &[&str])] = &[
@@ -56,15 +67,27 @@ pub const RULES: &[Rule] = &[
             ("src/db/mod.rs", "use crate::idempotency::claim;"),
             ("src/problem.rs", "use crate::db;"),
             ("src/workers/relay.rs", "use crate::{db::Db, api::body};"),
-            ("src/store/line.rs", "fn f() { super::super::outbox::append(); }"),
+            (
+                "src/store/line.rs",
+                "fn f() { super::super::outbox::append(); }",
+            ),
             ("src/store/mod.rs", "use super::outbox;"),
-            ("src/outbox/mod.rs", "stamp!(db, { crate::commands::run() });"),
+            (
+                "src/outbox/mod.rs",
+                "stamp!(db, { crate::commands::run() });",
+            ),
             ("src/somewhere.rs", "fn f() {}"),
             ("src/api/mod.rs", "use crate::Db;"),
         ],
         good: &[
-            ("src/idempotency/claim.rs", "use crate::db::Db; use super::key; use crate::{json, store};"),
-            ("src/store/mod.rs", "use crate::money::Amount; mod line { use super::super::json; }"),
+            (
+                "src/idempotency/claim.rs",
+                "use crate::db::Db; use super::key; use crate::{json, store};",
+            ),
+            (
+                "src/store/mod.rs",
+                "use crate::money::Amount; mod line { use super::super::json; }",
+            ),
             ("src/main.rs", "use order_service::app::App;"),
         ],
     },
@@ -87,21 +110,42 @@ pub const RULES: &[Rule] = &[
         name: "one file writes an order's status",
         scope: Scope::Service,
         check: status_writes,
-        bad: &[("src/commands/cancel_order.rs", "fn f() { update.set((orders::status.eq(Status::Cancelled), now)); }")],
+        bad: &[(
+            "src/commands/cancel_order.rs",
+            "fn f() { update.set((orders::status.eq(Status::Cancelled), now)); }",
+        )],
         good: &[
-            (STATUS_WRITER, "fn f() { update.set(orders::status.eq(status)); }"),
-            ("src/api/orders.rs", "fn f() { orders::table.filter(orders::status.eq(status)); }"),
+            (
+                STATUS_WRITER,
+                "fn f() { update.set(orders::status.eq(status)); }",
+            ),
+            (
+                "src/api/orders.rs",
+                "fn f() { orders::table.filter(orders::status.eq(status)); }",
+            ),
         ],
     },
     Rule {
         name: "no binary floats, which change numbers",
         scope: Scope::Service,
         check: |file| {
-            let found =
-                |mention: &Mention| mention.names.iter().any(|name| ["f32", "f64", "as_f64"].contains(&name.as_str()));
-            unless_in(file, &["telemetry"], found, "use rust_decimal::Decimal, or an integer of a smaller unit")
+            let found = |mention: &Mention| {
+                mention
+                    .names
+                    .iter()
+                    .any(|name| ["f32", "f64", "as_f64"].contains(&name.as_str()))
+            };
+            unless_in(
+                file,
+                &["telemetry"],
+                found,
+                "use rust_decimal::Decimal, or an integer of a smaller unit",
+            )
         },
-        bad: &[("src/money.rs", "fn f(a: f64) {}"), ("src/json.rs", "fn f(v: V) { v.as_f64(); }")],
+        bad: &[
+            ("src/money.rs", "fn f(a: f64) {}"),
+            ("src/json.rs", "fn f(v: V) { v.as_f64(); }"),
+        ],
         good: &[("src/telemetry/metrics.rs", "fn f(seconds: f64) {}")],
     },
 ];
@@ -123,24 +167,39 @@ fn upward_uses(file: &Source) -> Vec<Violation> {
         }];
     };
     let mut violations = Vec::new();
-    for mention in file.mentions.iter().filter(|mention| mention.names[0] == "crate" && mention.names.len() > 1) {
+    for mention in file
+        .mentions
+        .iter()
+        .filter(|mention| mention.names[0] == "crate" && mention.names.len() > 1)
+    {
         let other = mention.names[1].as_str();
         let advice = match layer(other) {
             Some(theirs) if theirs >= own => continue,
             Some(_) => format!("`{module}` must not depend on `{other}`"),
             // Macros are exported at the crate root; types must be named through their module.
-            None if other.starts_with(char::is_uppercase) => format!("name the module that `{other}` is in"),
+            None if other.starts_with(char::is_uppercase) => {
+                format!("name the module that `{other}` is in")
+            }
             None => continue,
         };
-        violations.push(Violation { line: mention.line, advice });
+        violations.push(Violation {
+            line: mention.line,
+            advice,
+        });
     }
     violations
 }
 
 fn crates_out_of_place(file: &Source) -> Vec<Violation> {
     let place = |(prefix, modules): &(&str, &[&str])| {
-        let found = |mention: &Mention| mention.names.len() > 1 && mention.names[0].starts_with(prefix);
-        unless_in(file, modules, found, &format!("only {} may use it", modules.join(", ")))
+        let found =
+            |mention: &Mention| mention.names.len() > 1 && mention.names[0].starts_with(prefix);
+        unless_in(
+            file,
+            modules,
+            found,
+            &format!("only {} may use it", modules.join(", ")),
+        )
     };
     CRATES.iter().flat_map(place).collect()
 }
@@ -150,18 +209,34 @@ fn status_writes(file: &Source) -> Vec<Violation> {
     if file.path == STATUS_WRITER {
         return Vec::new();
     }
-    let is_write = |text: &str| text.contains("orders::status.eq(") && !text.contains("filter(orders::status");
-    let writes = (1..).zip(file.text.lines()).filter(|(_, text)| is_write(text));
-    writes.map(|(line, _)| Violation { line, advice: "apply an event with `order::Update`".to_owned() }).collect()
+    let is_write =
+        |text: &str| text.contains("orders::status.eq(") && !text.contains("filter(orders::status");
+    let writes = (1..)
+        .zip(file.text.lines())
+        .filter(|(_, text)| is_write(text));
+    writes
+        .map(|(line, _)| Violation {
+            line,
+            advice: "apply an event with `order::Update`".to_owned(),
+        })
+        .collect()
 }
 
 /// A violation for each matching mention, unless the file is in one of these modules.
-fn unless_in(file: &Source, modules: &[&str], found: impl Fn(&Mention) -> bool, advice: &str) -> Vec<Violation> {
+fn unless_in(
+    file: &Source,
+    modules: &[&str],
+    found: impl Fn(&Mention) -> bool,
+    advice: &str,
+) -> Vec<Violation> {
     if modules.contains(&file.module()) {
         return Vec::new();
     }
     let violations = file.mentions.iter().filter(|mention| found(mention));
     violations
-        .map(|mention| Violation { line: mention.line, advice: format!("`{}`: {advice}", mention.text()) })
+        .map(|mention| Violation {
+            line: mention.line,
+            advice: format!("`{}`: {advice}", mention.text()),
+        })
         .collect()
 }

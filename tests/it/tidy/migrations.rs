@@ -28,8 +28,15 @@ const LAST_OF_THE_FIRST_SCHEMA: &str = "2026-12-18-000010_create_order";
 
 /// What breaks the rules in one migration.
 fn violations(name: &str, text: &str) -> Vec<String> {
-    let plain: Vec<&str> = text.lines().map(|line| line.split("--").next().unwrap_or_default()).collect();
-    let plain = plain.join(" ").split_whitespace().collect::<Vec<_>>().join(" ");
+    let plain: Vec<&str> = text
+        .lines()
+        .map(|line| line.split("--").next().unwrap_or_default())
+        .collect();
+    let plain = plain
+        .join(" ")
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
     // What a function does is no statement of the migration.
     let outside = plain.split("$$").step_by(2).collect::<Vec<_>>().join("$$");
     let statements: Vec<&str> = plain
@@ -45,15 +52,18 @@ fn violations(name: &str, text: &str) -> Vec<String> {
         .map(|word| format!("it has {word}"))
         .collect();
     for statement in &statements {
-        let table = table_after(statement, "CREATE TABLE ").or_else(|| table_after(statement, " ON "));
+        let table =
+            table_after(statement, "CREATE TABLE ").or_else(|| table_after(statement, " ON "));
         let has_tenant = table.is_some_and(|table| !WITHOUT_TENANT.contains(&table));
         for key in ["PRIMARY KEY (", "UNIQUE (", "FOREIGN KEY ("] {
             let keys = statement.split(key).skip(1);
             violations.extend(
-                keys.filter(|rest| has_tenant && !rest.starts_with("tenant_id")).map(|rest| format!("{key}{rest}")),
+                keys.filter(|rest| has_tenant && !rest.starts_with("tenant_id"))
+                    .map(|rest| format!("{key}{rest}")),
             );
         }
-        let is_index = statement.starts_with("CREATE INDEX") || statement.starts_with("CREATE UNIQUE INDEX");
+        let is_index =
+            statement.starts_with("CREATE INDEX") || statement.starts_with("CREATE UNIQUE INDEX");
         if is_index && has_tenant && !statement.contains(" (tenant_id") {
             violations.push((*statement).to_owned());
         }
@@ -72,16 +82,23 @@ fn table_after<'a>(statement: &'a str, words: &str) -> Option<&'a str> {
 
 #[test]
 fn the_migrations_keep_the_rules_for_the_schema() {
-    let mut migrations: Vec<_> =
-        fs::read_dir("migrations/postgres").expect("they are part of the repository").flatten().collect();
+    let mut migrations: Vec<_> = fs::read_dir("migrations/postgres")
+        .expect("they are part of the repository")
+        .flatten()
+        .collect();
     migrations.sort_by_key(fs::DirEntry::file_name);
     assert!(migrations.len() > 5, "the migrations were not found");
     for migration in migrations {
         let name = migration.file_name().to_string_lossy().into_owned();
         let text = fs::read_to_string(migration.path().join("up.sql")).expect("each has an up.sql");
         assert_eq!(violations(&name, &text), [] as [&str; 0], "{name}");
-        let text = fs::read_to_string(migration.path().join("down.sql")).expect("each has a down.sql");
-        assert_eq!(violations("after all others", &text), [] as [&str; 0], "{name}, down");
+        let text =
+            fs::read_to_string(migration.path().join("down.sql")).expect("each has a down.sql");
+        assert_eq!(
+            violations("after all others", &text),
+            [] as [&str; 0],
+            "{name}, down"
+        );
     }
 }
 
@@ -122,12 +139,17 @@ fn names(dialect: Dialect) -> BTreeSet<String> {
         }
     };
     let rows = Database::migrated(dialect).rows(query);
-    rows.iter().map(|row| row["name"].as_str().expect("a name is text").to_owned()).collect()
+    rows.iter()
+        .map(|row| row["name"].as_str().expect("a name is text").to_owned())
+        .collect()
 }
 
 #[test]
 fn both_databases_have_the_same_tables_columns_and_indexes() {
     let (sqlite, postgres) = (names(Dialect::Sqlite), names(Dialect::Postgres));
     assert!(sqlite.len() > 100, "{sqlite:?}");
-    assert_eq!(sqlite.symmetric_difference(&postgres).collect::<Vec<_>>(), [] as [&String; 0]);
+    assert_eq!(
+        sqlite.symmetric_difference(&postgres).collect::<Vec<_>>(),
+        [] as [&String; 0]
+    );
 }

@@ -47,13 +47,17 @@ fn the_sources_keep_every_rule() {
 
     let mut report = Vec::new();
     for rule in rules() {
-        for file in sources.iter().filter(|file| rule.scope == Scope::ServiceAndTests || !file.is_test()) {
+        for file in sources
+            .iter()
+            .filter(|file| rule.scope == Scope::ServiceAndTests || !file.is_test())
+        {
             let violations = (rule.check)(file);
-            report.extend(
-                violations
-                    .iter()
-                    .map(|violation| format!("{}:{}: {}: {}", file.path, violation.line, rule.name, violation.advice)),
-            );
+            report.extend(violations.iter().map(|violation| {
+                format!(
+                    "{}:{}: {}: {}",
+                    file.path, violation.line, rule.name, violation.advice
+                )
+            }));
         }
     }
     assert!(report.is_empty(), "\n{}", report.join("\n"));
@@ -62,15 +66,30 @@ fn the_sources_keep_every_rule() {
 #[test]
 fn every_rule_can_fail() {
     for rule in rules() {
-        assert!(!rule.bad.is_empty(), "{}: no source that breaks it", rule.name);
+        assert!(
+            !rule.bad.is_empty(),
+            "{}: no source that breaks it",
+            rule.name
+        );
         for (path, text) in rule.bad {
             let violations = (rule.check)(&Source::parse(path, text));
-            assert!(!violations.is_empty(), "{}: finds nothing wrong in {path}:\n{text}", rule.name);
+            assert!(
+                !violations.is_empty(),
+                "{}: finds nothing wrong in {path}:\n{text}",
+                rule.name
+            );
         }
         for (path, text) in rule.good {
             let violations = (rule.check)(&Source::parse(path, text));
-            let advice: Vec<_> = violations.iter().map(|violation| &violation.advice).collect();
-            assert!(advice.is_empty(), "{}: {advice:?} in {path}:\n{text}", rule.name);
+            let advice: Vec<_> = violations
+                .iter()
+                .map(|violation| &violation.advice)
+                .collect();
+            assert!(
+                advice.is_empty(),
+                "{}: {advice:?} in {path}:\n{text}",
+                rule.name
+            );
         }
     }
 }

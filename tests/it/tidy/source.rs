@@ -39,8 +39,15 @@ pub fn read(directory: &str) -> Vec<Source> {
             if path.is_dir() {
                 open.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let name = path.strip_prefix(root).expect("it is below the root").to_string_lossy().replace('\\', "/");
-                found.push(Source::parse(&name, &fs::read_to_string(&path).expect("a source is text")));
+                let name = path
+                    .strip_prefix(root)
+                    .expect("it is below the root")
+                    .to_string_lossy()
+                    .replace('\\', "/");
+                found.push(Source::parse(
+                    &name,
+                    &fs::read_to_string(&path).expect("a source is text"),
+                ));
             }
         }
     }
@@ -52,10 +59,20 @@ impl Source {
     /// Reads one file's text.
     pub fn parse(path: &str, text: &str) -> Self {
         let syntax = syn::parse_file(text).unwrap_or_else(|error| panic!("{path}: {error}"));
-        let tokens: TokenStream = text.parse().unwrap_or_else(|error| panic!("{path}: {error}"));
-        let mut reader = Reader { module: module_path(path), mentions: Vec::new() };
+        let tokens: TokenStream = text
+            .parse()
+            .unwrap_or_else(|error| panic!("{path}: {error}"));
+        let mut reader = Reader {
+            module: module_path(path),
+            mentions: Vec::new(),
+        };
         reader.read(tokens);
-        Self { path: path.to_owned(), text: text.to_owned(), syntax, mentions: reader.mentions }
+        Self {
+            path: path.to_owned(),
+            text: text.to_owned(),
+            syntax,
+            mentions: reader.mentions,
+        }
     }
 
     /// Whether it is a file of unit tests, which follow the rules of tests.
@@ -100,16 +117,22 @@ impl Reader {
         let mut at = 0;
         while at < tokens.len() {
             at = match &tokens[at..] {
-                [TokenTree::Punct(hash), TokenTree::Group(attribute), TokenTree::Ident(keyword), ..]
-                    if hash.as_char() == '#' && *keyword == "mod" && is_test_only(attribute) =>
-                {
+                [
+                    TokenTree::Punct(hash),
+                    TokenTree::Group(attribute),
+                    TokenTree::Ident(keyword),
+                    ..,
+                ] if hash.as_char() == '#' && *keyword == "mod" && is_test_only(attribute) => {
                     // Unit tests follow the rules of tests: the attribute, `mod`, the name and the
                     // body are passed over.
                     at + 5
                 }
-                [TokenTree::Ident(keyword), TokenTree::Ident(name), TokenTree::Group(body), ..]
-                    if *keyword == "mod" =>
-                {
+                [
+                    TokenTree::Ident(keyword),
+                    TokenTree::Ident(name),
+                    TokenTree::Group(body),
+                    ..,
+                ] if *keyword == "mod" => {
                     self.module.push(name.to_string());
                     self.read(body.stream());
                     self.module.pop();
@@ -127,7 +150,13 @@ impl Reader {
 
     /// Reads the path that begins at `at`, in a group of the path `before`, and returns where the
     /// tokens go on.
-    fn read_path(&mut self, tokens: &[TokenTree], mut at: usize, first: &Ident, before: &[String]) -> usize {
+    fn read_path(
+        &mut self,
+        tokens: &[TokenTree],
+        mut at: usize,
+        first: &Ident,
+        before: &[String],
+    ) -> usize {
         let mut names = before.to_vec();
         names.push(first.to_string());
         let mut line = first.span().start().line;
@@ -172,7 +201,11 @@ impl Reader {
         }
         let kept = self.module.len().saturating_sub(climbs);
         let rest = names.into_iter().skip(climbs.max(1));
-        ["crate".to_owned()].into_iter().chain(self.module[..kept].iter().cloned()).chain(rest).collect()
+        ["crate".to_owned()]
+            .into_iter()
+            .chain(self.module[..kept].iter().cloned())
+            .chain(rest)
+            .collect()
     }
 }
 

@@ -11,9 +11,15 @@ const DOC_LINES: usize = 10;
 const OVERVIEWS: &[&str] = &["src/lib.rs", "src/workers/relay.rs"];
 const OVERVIEW_LINES: usize = 60;
 /// Names that say nothing about what is inside.
-const EMPTY_NAMES: &[&str] = &["utils", "util", "helpers", "common", "manager", "service", "types", "misc"];
+const EMPTY_NAMES: &[&str] = &[
+    "utils", "util", "helpers", "common", "manager", "service", "types", "misc",
+];
 /// Marks of unfinished work, written so that this file does not contain them.
-const MARKS: &[&str] = &[concat!("TO", "DO"), concat!("FIX", "ME"), concat!("HA", "CK")];
+const MARKS: &[&str] = &[
+    concat!("TO", "DO"),
+    concat!("FIX", "ME"),
+    concat!("HA", "CK"),
+];
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -23,9 +29,15 @@ pub const RULES: &[Rule] = &[
         bad: &[
             ("src/a.rs", "use std::fs;"),
             ("src/a.rs", "//!\n//!\n"),
-            ("src/a.rs", "//! 1\n//! 2\n//! 3\n//! 4\n//! 5\n//! 6\n//! 7\n//! 8\n//! 9\n//! 10\n//! 11\n"),
+            (
+                "src/a.rs",
+                "//! 1\n//! 2\n//! 3\n//! 4\n//! 5\n//! 6\n//! 7\n//! 8\n//! 9\n//! 10\n//! 11\n",
+            ),
         ],
-        good: &[("src/a.rs", "//! 1\n//! 2\n//! 3\n//! 4\n//! 5\n//! 6\n//! 7\n//! 8\n//! 9\n//! 10\n\nfn f() {}")],
+        good: &[(
+            "src/a.rs",
+            "//! 1\n//! 2\n//! 3\n//! 4\n//! 5\n//! 6\n//! 7\n//! 8\n//! 9\n//! 10\n\nfn f() {}",
+        )],
     },
     Rule {
         name: "a module's name says what is in it",
@@ -50,33 +62,68 @@ pub const RULES: &[Rule] = &[
         name: "no unwrap, which says nothing when it fails",
         scope: Scope::Service,
         check: |file| {
-            let found = |mention: &Mention| mention.names.last().is_some_and(|name| name == "unwrap");
-            forbidden(file, found, "return the error, or say in expect() why it cannot happen")
+            let found =
+                |mention: &Mention| mention.names.last().is_some_and(|name| name == "unwrap");
+            forbidden(
+                file,
+                found,
+                "return the error, or say in expect() why it cannot happen",
+            )
         },
-        bad: &[("src/a.rs", "fn f() { g().unwrap(); }"), ("src/a.rs", "fn f() { g().map(Option::unwrap); }")],
-        good: &[("src/a.rs", "fn f() { g().unwrap_or(1); } #[cfg(test)] mod tests { fn f() { g().unwrap(); } }")],
+        bad: &[
+            ("src/a.rs", "fn f() { g().unwrap(); }"),
+            ("src/a.rs", "fn f() { g().map(Option::unwrap); }"),
+        ],
+        good: &[(
+            "src/a.rs",
+            "fn f() { g().unwrap_or(1); } #[cfg(test)] mod tests { fn f() { g().unwrap(); } }",
+        )],
     },
 ];
 
 fn module_doc(file: &Source) -> Vec<Violation> {
-    let doc: Vec<&str> = file.text.lines().map_while(|line| line.strip_prefix("//!")).collect();
-    let limit = if OVERVIEWS.contains(&file.path.as_str()) { OVERVIEW_LINES } else { DOC_LINES };
+    let doc: Vec<&str> = file
+        .text
+        .lines()
+        .map_while(|line| line.strip_prefix("//!"))
+        .collect();
+    let limit = if OVERVIEWS.contains(&file.path.as_str()) {
+        OVERVIEW_LINES
+    } else {
+        DOC_LINES
+    };
     if doc.iter().all(|line| line.trim().is_empty()) {
-        return vec![Violation { line: 1, advice: "begin it with //! and a sentence".to_owned() }];
+        return vec![Violation {
+            line: 1,
+            advice: "begin it with //! and a sentence".to_owned(),
+        }];
     }
     if doc.len() > limit {
-        return vec![Violation { line: limit, advice: format!("it has {} lines, the limit is {limit}", doc.len()) }];
+        return vec![Violation {
+            line: limit,
+            advice: format!("it has {} lines, the limit is {limit}", doc.len()),
+        }];
     }
     Vec::new()
 }
 
 fn empty_name(file: &Source) -> Vec<Violation> {
-    let of_path = file.path.trim_end_matches(".rs").split('/').map(str::to_owned);
+    let of_path = file
+        .path
+        .trim_end_matches(".rs")
+        .split('/')
+        .map(str::to_owned);
     let mut modules = Modules(of_path.collect());
     modules.visit_file(&file.syntax);
-    let empty = modules.0.into_iter().filter(|name| EMPTY_NAMES.contains(&name.as_str()));
+    let empty = modules
+        .0
+        .into_iter()
+        .filter(|name| EMPTY_NAMES.contains(&name.as_str()));
     empty
-        .map(|name| Violation { line: 1, advice: format!("`{name}` could hold anything; name what it holds") })
+        .map(|name| Violation {
+            line: 1,
+            advice: format!("`{name}` could hold anything; name what it holds"),
+        })
         .collect()
 }
 
@@ -92,13 +139,25 @@ impl<'ast> Visit<'ast> for Modules {
 
 fn unfinished(file: &Source) -> Vec<Violation> {
     let marked = |line: &str| MARKS.iter().any(|mark| line.contains(mark));
-    let lines = file.text.lines().enumerate().filter(|(_, line)| marked(line));
-    lines.map(|(index, _)| Violation { line: index + 1, advice: "finish it, or file an issue".to_owned() }).collect()
+    let lines = file
+        .text
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| marked(line));
+    lines
+        .map(|(index, _)| Violation {
+            line: index + 1,
+            advice: "finish it, or file an issue".to_owned(),
+        })
+        .collect()
 }
 
 fn forbidden(file: &Source, found: impl Fn(&Mention) -> bool, advice: &str) -> Vec<Violation> {
     let violations = file.mentions.iter().filter(|mention| found(mention));
     violations
-        .map(|mention| Violation { line: mention.line, advice: format!("`{}`: {advice}", mention.text()) })
+        .map(|mention| Violation {
+            line: mention.line,
+            advice: format!("`{}`: {advice}", mention.text()),
+        })
         .collect()
 }

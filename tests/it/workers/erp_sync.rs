@@ -16,8 +16,23 @@ use support::world::{TENANT, World, on_either_database};
 mod check;
 
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
-    let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read", "operations:manage"]);
-    set(world, &Connection { options: OPTIONS.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
+    let shop = world.caller(
+        TENANT,
+        "shop",
+        &[
+            "orders:write",
+            "orders:read",
+            "operations:read",
+            "operations:manage",
+        ],
+    );
+    set(
+        world,
+        &Connection {
+            options: OPTIONS.to_owned(),
+            ..remote(TENANT, Destination::Erp, "odoo", &odoo.url())
+        },
+    );
     shop
 }
 
@@ -26,7 +41,9 @@ async fn sell(world: &World, shop: &Caller, number: u32) {
     let order = json!({"customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": number.to_string(), "items": [
         {"lineId": "a", "sku": "TEE", "qty": 2}, {"lineId": "b", "sku": "TEE", "qty": 1},
         {"lineId": "c", "sku": "COFFEE", "qty": 500, "unit": "GRM"}, {"lineId": "d", "sku": "ABC", "qty": 1}]});
-    shop.post("/v1/orders", &number.to_string(), &order).await.expect(201);
+    shop.post("/v1/orders", &number.to_string(), &order)
+        .await
+        .expect(201);
     ManualRelay::new(world, &[]).step().await;
 }
 
@@ -40,9 +57,9 @@ async fn sell_and_check(world: &World, odoo: &FakeOdoo) {
 /// it holds.
 fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
     let line = |place: usize, sku: &str, qty: f64| {
-        let moves = (1..)
-            .zip(transfers)
-            .map(|(id, (.., held))| json!({"picking_id": id, "quantity": held[place], "state": "done"}));
+        let moves = (1..).zip(transfers).map(
+            |(id, (.., held))| json!({"picking_id": id, "quantity": held[place], "state": "done"}),
+        );
         json!({"id": place, "product_uom_qty": qty, "product_id": {"default_code": sku, "type": "consu"}, "move_ids": moves.collect::<Value>()})
     };
     let service = json!({"id": 3, "product_uom_qty": 1.0, "product_id": {"default_code": "ABC", "type": "service"}, "move_ids": []});
@@ -56,7 +73,10 @@ fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
 }
 
 fn days_ago(world: &World, days: i64) -> Timestamp {
-    let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
+    let now = Db::open(&relay_config(world.database(), &[]).database)
+        .expect("it opens")
+        .now()
+        .expect("it has a clock");
     now - chrono::TimeDelta::days(days)
 }
 
@@ -77,10 +97,15 @@ async fn poll(world: &World, odoo: &FakeOdoo, sales: &[Value]) -> Vec<Value> {
     poll_erps(world, &config).await;
     assert_eq!(world.count("operations"), operations);
     let brief = |row: &Value| {
-        let one: Value = serde_json::from_str(row["document"].as_str().expect("text")).expect("JSON");
+        let one: Value =
+            serde_json::from_str(row["document"].as_str().expect("text")).expect("JSON");
         json!([one["trackingNumber"], one["items"]])
     };
-    world.rows("SELECT document FROM shipments ORDER BY external_shipment_id").iter().map(brief).collect()
+    world
+        .rows("SELECT document FROM shipments ORDER BY external_shipment_id")
+        .iter()
+        .map(brief)
+        .collect()
 }
 
 on_either_database! {

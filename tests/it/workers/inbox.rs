@@ -37,7 +37,9 @@ use support::world::{TENANT, World};
 
 /// The shop's id, the status and the paid amount of every order.
 fn orders(world: &World) -> Vec<Value> {
-    let rows = world.rows("SELECT external_order_id, status, paid_amount FROM orders ORDER BY external_order_id");
+    let rows = world.rows(
+        "SELECT external_order_id, status, paid_amount FROM orders ORDER BY external_order_id",
+    );
     let row = |row: Value| json!([row["external_order_id"], row["status"], row["paid_amount"]]);
     rows.into_iter().map(row).collect()
 }
@@ -45,7 +47,10 @@ fn orders(world: &World) -> Vec<Value> {
 /// The codes of the open issues, sorted.
 fn codes(world: &World) -> Vec<String> {
     let rows = world.rows("SELECT code FROM issues WHERE state = 'open'");
-    let mut codes: Vec<String> = rows.iter().map(|row| row["code"].as_str().expect("a code").to_owned()).collect();
+    let mut codes: Vec<String> = rows
+        .iter()
+        .map(|row| row["code"].as_str().expect("a code").to_owned())
+        .collect();
     codes.sort();
     // Shown if the test fails.
     println!("open issues: {codes:?}");
@@ -62,9 +67,14 @@ fn has_only(world: &World, code: &str) -> bool {
 
 /// The texts of all open issues.
 fn text(world: &World) -> String {
-    let entries = order_service::issues::stored::list(&mut connect(world.database()), TENANT, None, 100)
-        .expect("the database works");
-    let text = entries.iter().map(ShopIssues::text).collect::<Vec<_>>().join("\n");
+    let entries =
+        order_service::issues::stored::list(&mut connect(world.database()), TENANT, None, 100)
+            .expect("the database works");
+    let text = entries
+        .iter()
+        .map(ShopIssues::text)
+        .collect::<Vec<_>>()
+        .join("\n");
     println!("{text}");
     text
 }
@@ -72,10 +82,18 @@ fn text(world: &World) -> String {
 /// Resolves the open issues that match an SQL condition.
 fn resolve(world: &World, condition: &str, resolution: Resolution) {
     let mut db = connect(world.database());
-    for row in world.rows(&format!("SELECT issue_id FROM issues WHERE state = 'open' AND {condition}")) {
+    for row in world.rows(&format!(
+        "SELECT issue_id FROM issues WHERE state = 'open' AND {condition}"
+    )) {
         let issue_id = row["issue_id"].as_str().expect("an id");
         db.transaction(LOCK_WAIT, |db| {
-            order_service::issues::resolve(db, TENANT, issue_id, resolution, Duration::from_hours(1))
+            order_service::issues::resolve(
+                db,
+                TENANT,
+                issue_id,
+                resolution,
+                Duration::from_hours(1),
+            )
         })
         .expect("the database works");
     }
@@ -91,12 +109,23 @@ fn retry_all(world: &World) {
 
 /// Removes everything that ever expires.
 fn expire(world: &World) {
-    let (mut db, never) = (connect(world.database()), "2999-01-01T00:00:00".parse().expect("a date"));
-    while db.transaction(LOCK_WAIT, |db| retention::purge(db, TENANT, never, 100)).expect("the database works") > 0 {}
+    let (mut db, never) = (
+        connect(world.database()),
+        "2999-01-01T00:00:00".parse().expect("a date"),
+    );
+    while db
+        .transaction(LOCK_WAIT, |db| retention::purge(db, TENANT, never, 100))
+        .expect("the database works")
+        > 0
+    {}
 }
 
 /// The value of a metric.
 fn figure(world: &World, name: &str) -> Option<i64> {
-    let readings = order_service::workers::collector::read(&mut connect(world.database())).expect("the database works");
-    readings.iter().find(|reading| reading.gauge.name == name).map(|reading| reading.value)
+    let readings = order_service::workers::collector::read(&mut connect(world.database()))
+        .expect("the database works");
+    readings
+        .iter()
+        .find(|reading| reading.gauge.name == name)
+        .map(|reading| reading.value)
 }

@@ -29,7 +29,8 @@ impl Behaviour for Slack {
 
     fn execute(&mut self, request: &Request) -> String {
         let body: Value = serde_json::from_str(&request.body).expect("it is JSON");
-        self.0.push(body["text"].as_str().expect("it has a text").to_owned());
+        self.0
+            .push(body["text"].as_str().expect("it has a text").to_owned());
         http_response(200, "", "ok")
     }
 
@@ -46,16 +47,31 @@ impl Behaviour for Slack {
 fn notifier(world: &World, channel: Channel, address: &str, hook_url: &str) -> Notifier {
     let mut config = relay_config(world.database(), &[]);
     let secrets = [support::relay::SECRET, (HOOK, hook_url)];
-    config.secrets = secrets.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    config.secrets = secrets
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
     config.notify_delay = Duration::ZERO;
     let mut db = Db::open(&config.database).expect("the database opens");
-    recipients::add(&mut db, TENANT, channel, address, Some("https://orders.example/desk")).expect("it is stored");
-    Notifier::new(&config, &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"))
+    recipients::add(
+        &mut db,
+        TENANT,
+        channel,
+        address,
+        Some("https://orders.example/desk"),
+    )
+    .expect("it is stored");
+    Notifier::new(
+        &config,
+        &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"),
+    )
 }
 
 /// Runs the notifier after its interval has passed.
 async fn check_later(world: &World, notifier: &Notifier) {
-    world.database().execute("UPDATE recipients SET next_check_at = '2000-01-01 00:00:00'");
+    world
+        .database()
+        .execute("UPDATE recipients SET next_check_at = '2000-01-01 00:00:00'");
     notifier.run_once().await.expect("the database works");
 }
 

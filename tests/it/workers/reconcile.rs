@@ -4,7 +4,9 @@ use std::process::Output;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use order_service::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification};
+use order_service::connectors::{
+    Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification,
+};
 use order_service::db::{self, Pool};
 use order_service::workers::reconcile::{Difference, Event, Finding, Reconciler, Summary};
 use serde_json::{Value, json};
@@ -15,7 +17,8 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process;
 use support::relay::{
-    FAST, ManualRelay, SECRET, connect, connect_sandbox, create, make_due, operation, order, relay_config, shop_with,
+    FAST, ManualRelay, SECRET, connect, connect_sandbox, create, make_due, operation, order,
+    relay_config, shop_with,
 };
 use support::world::{TENANT, World, on_either_database};
 
@@ -23,11 +26,26 @@ const WINDOW_IS_OVER: &[(&str, &str)] = &[("ORDERS_ERP_SETTLE", "0s")];
 
 /// Runs the program; returns its exit code, the lines of its report, and what it said besides.
 fn reconcile(database: &Database, more: &[&str]) -> (i32, Vec<String>, String) {
-    let since = ["erp", "reconcile", "--tenant", TENANT, "--since", "2020-01-01"];
+    let since = [
+        "erp",
+        "reconcile",
+        "--tenant",
+        TENANT,
+        "--since",
+        "2020-01-01",
+    ];
     let settings: Vec<(&str, &str)> = FAST.iter().copied().chain([SECRET]).collect();
-    let Output { status, stdout, stderr } = process::run(database.url(), &[&since, more].concat(), &settings);
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = process::run(database.url(), &[&since, more].concat(), &settings);
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("it prints text");
-    (status.code().expect("nobody killed it"), text(stdout).lines().map(str::to_owned).collect(), text(stderr))
+    (
+        status.code().expect("nobody killed it"),
+        text(stdout).lines().map(str::to_owned).collect(),
+        text(stderr),
+    )
 }
 
 async fn confirmed(world: &World, shop: &Caller, external: &str) -> (String, String) {
@@ -55,7 +73,9 @@ impl Gateway for ListingErp {
 
     async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let orders = self.orders.lock().expect("no test panics over it");
-        let found = orders.iter().find(|listed| listed.reference == delivery.reference);
+        let found = orders
+            .iter()
+            .find(|listed| listed.reference == delivery.reference);
         let found = found.map(|listed| Receipt::already_there(listed.erp_reference.clone()));
         Ok(found)
     }
@@ -65,10 +85,15 @@ impl Gateway for ListingErp {
     }
 
     async fn list(&self, _: db::Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
-        let begin: usize = after.map_or(0, |after| after.parse().expect("it is what the page before named"));
+        let begin: usize = after.map_or(0, |after| {
+            after.parse().expect("it is what the page before named")
+        });
         let orders = self.orders.lock().expect("no test panics over it");
         let end = (begin + self.page).min(orders.len());
-        let (page, next) = (orders[begin..end].to_vec(), (end < orders.len()).then(|| end.to_string()));
+        let (page, next) = (
+            orders[begin..end].to_vec(),
+            (end < orders.len()).then(|| end.to_string()),
+        );
         Ok(Listing::Page { orders: page, next })
     }
 }
@@ -77,8 +102,13 @@ impl Gateway for ListingErp {
 async fn compare(world: &World, orders: Vec<Listed>, page: usize) -> (Summary, Vec<Finding>, u64) {
     let config = relay_config(world.database(), &[]);
     let pool = Pool::single(&config.database, std::time::Duration::from_secs(10));
-    let erp = ListingErp { orders: Arc::new(Mutex::new(orders)), page };
-    let since = chrono::NaiveDate::from_ymd_opt(2020, 1, 1).and_then(|day| day.and_hms_opt(0, 0, 0)).expect("a date");
+    let erp = ListingErp {
+        orders: Arc::new(Mutex::new(orders)),
+        page,
+    };
+    let since = chrono::NaiveDate::from_ymd_opt(2020, 1, 1)
+        .and_then(|day| day.and_hms_opt(0, 0, 0))
+        .expect("a date");
     let (mut findings, mut compared, mut announced) = (Vec::new(), 0, 0);
     let reconciler = Reconciler::new(pool, Box::new(erp), TENANT, since, 4);
     let summary = reconciler.run(false, |event| match event {
@@ -86,8 +116,14 @@ async fn compare(world: &World, orders: Vec<Listed>, page: usize) -> (Summary, V
         Event::Compared(count) => compared += count,
         Event::Found(finding) => findings.push(finding),
     });
-    let summary = summary.await.unwrap_or_else(|trouble| panic!("they can be compared: {trouble}"));
-    assert_eq!((compared, summary.compared), (announced, announced), "the progress comes to its end");
+    let summary = summary
+        .await
+        .unwrap_or_else(|trouble| panic!("they can be compared: {trouble}"));
+    assert_eq!(
+        (compared, summary.compared),
+        (announced, announced),
+        "the progress comes to its end"
+    );
     (summary, findings, announced)
 }
 

@@ -40,9 +40,19 @@ pub fn age(database: &Database, seconds: i64) {
 pub fn age_where(database: &Database, seconds: i64, condition: &str) {
     let older = |column: &str| match database.dialect() {
         Dialect::Postgres => format!("{column} = {column} - interval '{seconds} seconds'"),
-        Dialect::Sqlite => format!("{column} = strftime('%Y-%m-%d %H:%M:%f', {column}, '-{seconds} seconds')"),
+        Dialect::Sqlite => {
+            format!("{column} = strftime('%Y-%m-%d %H:%M:%f', {column}, '-{seconds} seconds')")
+        }
     };
-    let times = ["created_at", "updated_at", "completed_at", "replay_until", "remember_until"].map(older).join(", ");
+    let times = [
+        "created_at",
+        "updated_at",
+        "completed_at",
+        "replay_until",
+        "remember_until",
+    ]
+    .map(older)
+    .join(", ");
     database.execute(&format!(
         "UPDATE operations SET {times} WHERE {condition}; UPDATE claims SET {} WHERE {condition}",
         older("created_at")
@@ -52,7 +62,9 @@ pub fn age_where(database: &Database, seconds: i64, condition: &str) {
 /// The database's clock and `seconds`, as an expression of its SQL.
 pub fn clock_plus(database: &Database, seconds: i64) -> String {
     match database.dialect() {
-        Dialect::Postgres => format!("(CURRENT_TIMESTAMP AT TIME ZONE 'UTC' + interval '{seconds} seconds')"),
+        Dialect::Postgres => {
+            format!("(CURRENT_TIMESTAMP AT TIME ZONE 'UTC' + interval '{seconds} seconds')")
+        }
         Dialect::Sqlite => format!("strftime('%Y-%m-%d %H:%M:%f', 'now', '{seconds} seconds')"),
     }
 }
@@ -81,7 +93,8 @@ pub fn seed(database: &Database, prefix: &str, count: u32, replay: i64, remember
 
 /// A connection such as the cleaner has.
 pub fn connect(database: &Database) -> Db {
-    Db::open(&config(database.url(), &[]).database).expect("the database of the test takes connections")
+    Db::open(&config(database.url(), &[]).database)
+        .expect("the database of the test takes connections")
 }
 
 /// Sweeps once with batches of this size, and returns the batches that did something.
@@ -112,7 +125,10 @@ pub fn assert_replayed(replay: &Response, first: &Response) {
         assert_eq!(replay.header(name), first.header(name), "{name}");
     }
     assert_eq!(
-        (first.header("idempotent-replayed"), replay.header("idempotent-replayed")),
+        (
+            first.header("idempotent-replayed"),
+            replay.header("idempotent-replayed")
+        ),
         (Some("false"), Some("true"))
     );
 }
@@ -124,7 +140,12 @@ pub fn shown(answer: &Response) -> (u16, Vec<(String, String)>, Value) {
         .headers
         .iter()
         .filter(|(name, _)| !["date", "x-trace-id"].contains(&name.as_str()))
-        .map(|(name, value)| (name.to_string(), value.to_str().expect("our headers are ASCII").to_owned()))
+        .map(|(name, value)| {
+            (
+                name.to_string(),
+                value.to_str().expect("our headers are ASCII").to_owned(),
+            )
+        })
         .collect();
     headers.sort_unstable();
     let mut body = answer.json();
@@ -140,22 +161,34 @@ pub fn epoch(database: &Database, column: &str, key: &str) -> i64 {
         Dialect::Postgres => format!("floor(extract(epoch FROM {column}))::bigint"),
         Dialect::Sqlite => format!("CAST(strftime('%s', {column}) AS INTEGER)"),
     };
-    let rows = database.rows(&format!("SELECT {seconds} AS seconds FROM operations WHERE idempotency_key = '{key}'"));
-    rows[0]["seconds"].as_i64().expect("the operation has this time")
+    let rows = database.rows(&format!(
+        "SELECT {seconds} AS seconds FROM operations WHERE idempotency_key = '{key}'"
+    ));
+    rows[0]["seconds"]
+        .as_i64()
+        .expect("the operation has this time")
 }
 
 /// The database's clock in seconds since 1970, rounded down.
 pub fn now(database: &Database) -> i64 {
     let query = match database.dialect() {
-        Dialect::Postgres => "SELECT floor(extract(epoch FROM CURRENT_TIMESTAMP))::bigint AS seconds",
+        Dialect::Postgres => {
+            "SELECT floor(extract(epoch FROM CURRENT_TIMESTAMP))::bigint AS seconds"
+        }
         Dialect::Sqlite => "SELECT CAST(strftime('%s', 'now') AS INTEGER) AS seconds",
     };
-    database.rows(query)[0]["seconds"].as_i64().expect("a clock tells the time")
+    database.rows(query)[0]["seconds"]
+        .as_i64()
+        .expect("a clock tells the time")
 }
 
 /// Seconds since 1970 of `Idempotency-Expires`.
 #[track_caller]
 pub fn expires(answer: &Response) -> i64 {
-    let text = answer.header("idempotency-expires").expect("the answer says how long the key is good");
-    DateTime::parse_from_rfc2822(text).expect("it is an HTTP date").timestamp()
+    let text = answer
+        .header("idempotency-expires")
+        .expect("the answer says how long the key is good");
+    DateTime::parse_from_rfc2822(text)
+        .expect("it is an HTTP date")
+        .timestamp()
 }

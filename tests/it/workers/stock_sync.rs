@@ -46,19 +46,39 @@ impl<'a> Fixture<'a> {
         erp.with(|erp| erp.on_hand.insert("ABC".to_owned(), in_erp));
         let url = format!("http://{}", store.address());
         let webhooks = Woo::with_api(world, &url, KEY.0);
-        let mut connection = relay::remote(TENANT, Destination::Erp, "odoo", &format!("http://{}/", erp.address()));
+        let mut connection = relay::remote(
+            TENANT,
+            Destination::Erp,
+            "odoo",
+            &format!("http://{}/", erp.address()),
+        );
         OPTIONS.clone_into(&mut connection.options);
         relay::set(world, &connection);
-        let fixture =
-            Fixture { world, store, erp, webhooks, relay: ManualRelay::new(world, &[]), syncer: syncer(world) };
+        let fixture = Fixture {
+            world,
+            store,
+            erp,
+            webhooks,
+            relay: ManualRelay::new(world, &[]),
+            syncer: syncer(world),
+        };
         fixture.cli(&["enable"]);
         fixture
     }
 
     /// Runs a `stock` subcommand about the shop. It must succeed.
     fn cli(&self, arguments: &[&str]) -> Output {
-        let arguments = [&["stock"], arguments, &["--tenant", TENANT, "--channel", CHANNEL]].concat();
-        let output = process::run(self.world.database().url(), &arguments, &[KEY, relay::SECRET, FAST[0]]);
+        let arguments = [
+            &["stock"],
+            arguments,
+            &["--tenant", TENANT, "--channel", CHANNEL],
+        ]
+        .concat();
+        let output = process::run(
+            self.world.database().url(),
+            &arguments,
+            &[KEY, relay::SECRET, FAST[0]],
+        );
         assert!(output.status.success(), "{output:?}");
         output
     }
@@ -67,7 +87,9 @@ impl<'a> Fixture<'a> {
     async fn round(&self) -> Option<String> {
         make_due(self.world);
         self.syncer.run_once().await.expect("the database works");
-        self.world.rows("SELECT error FROM stock_syncs")[0]["error"].as_str().map(str::to_owned)
+        self.world.rows("SELECT error FROM stock_syncs")[0]["error"]
+            .as_str()
+            .map(str::to_owned)
     }
 
     /// The shop's quantity of a product.
@@ -77,18 +99,27 @@ impl<'a> Fixture<'a> {
 
     /// The codes of the open issues.
     fn issues(&self) -> Vec<Value> {
-        let rows = self.world.rows("SELECT code FROM issues WHERE state = 'open' ORDER BY code");
+        let rows = self
+            .world
+            .rows("SELECT code FROM issues WHERE state = 'open' ORDER BY code");
         rows.iter().map(|row| row["code"].clone()).collect()
     }
 }
 
 fn syncer(world: &World) -> StockSyncer {
-    let settings = [&FAST[..], &[SECRET, KEY, relay::SECRET, ("ORDERS_STOCK_INTERVAL", "1s")]].concat();
+    let settings = [
+        &FAST[..],
+        &[SECRET, KEY, relay::SECRET, ("ORDERS_STOCK_INTERVAL", "1s")],
+    ]
+    .concat();
     let config: Config = config(world.database().url(), &settings);
-    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
+    let pools =
+        Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
     StockSyncer::new(&config, &pools, Service::for_workers(&config, &pools))
 }
 
 fn make_due(world: &World) {
-    world.database().execute("UPDATE stock_syncs SET next_round_at = '2000-01-01 00:00:00'");
+    world
+        .database()
+        .execute("UPDATE stock_syncs SET next_round_at = '2000-01-01 00:00:00'");
 }

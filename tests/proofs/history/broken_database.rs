@@ -8,9 +8,18 @@ use support::database::Dialect;
 const RUNS: usize = 5;
 
 fn assert_detected(fixture: &'static str) {
-    let plan = || Plan { dialect: Dialect::Postgres, processes: 2, groups: 12, kills: 0, fixture };
+    let plan = || Plan {
+        dialect: Dialect::Postgres,
+        processes: 2,
+        groups: 12,
+        kills: 0,
+        fixture,
+    };
     let found = (0..RUNS).find_map(|_| history_of(&plan()).err());
-    println!("{}", found.unwrap_or_else(|| panic!("not noticed in {RUNS} runs: {fixture}")));
+    println!(
+        "{}",
+        found.unwrap_or_else(|| panic!("not noticed in {RUNS} runs: {fixture}"))
+    );
 }
 
 /// Without its constraints a claim is a SELECT, then an INSERT, with a delay that makes requests
@@ -43,5 +52,7 @@ fn detects_response_stored_separately() {
 #[test]
 #[ignore = "make test-breaks runs it"]
 fn detects_key_scope_without_tenant() {
-    assert_detected("CREATE UNIQUE INDEX without_tenant ON claims (client_id, command, idempotency_key)");
+    assert_detected(
+        "CREATE UNIQUE INDEX without_tenant ON claims (client_id, command, idempotency_key)",
+    );
 }

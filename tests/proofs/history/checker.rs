@@ -14,9 +14,19 @@ pub const MOST: usize = 128;
 /// # Errors
 /// There is none; with the calls at which the longest attempt ended.
 pub fn check(history: &[Entry]) -> Result<State, String> {
-    assert!(history.len() <= MOST, "a history of {} calls is too long to be checked as one", history.len());
-    let mut search = Search { history, been: HashSet::new(), longest: 0 };
-    search.go_on(0, &State::default()).ok_or_else(|| search.explain())
+    assert!(
+        history.len() <= MOST,
+        "a history of {} calls is too long to be checked as one",
+        history.len()
+    );
+    let mut search = Search {
+        history,
+        been: HashSet::new(),
+        longest: 0,
+    };
+    search
+        .go_on(0, &State::default())
+        .ok_or_else(|| search.explain())
 }
 
 struct Search<'a> {
@@ -30,10 +40,16 @@ struct Search<'a> {
 impl Search<'_> {
     fn go_on(&mut self, done: u128, state: &State) -> Option<State> {
         let open = |index: &usize| done & (1 << index) == 0;
-        let first_end = self.ends().filter(|(index, _)| open(index)).map(|(_, at)| at).min();
+        let first_end = self
+            .ends()
+            .filter(|(index, _)| open(index))
+            .map(|(_, at)| at)
+            .min();
         // Every call that was heard has its place; one that was not heard need not have had an
         // effect.
-        let Some(first_end) = first_end else { return Some(state.clone()) };
+        let Some(first_end) = first_end else {
+            return Some(state.clone());
+        };
         if !self.been.insert((done, state.clone())) {
             return None;
         }
@@ -46,7 +62,10 @@ impl Search<'_> {
             if !open(&index) || entry.begin > first_end {
                 continue;
             }
-            let Some(next) = state.after(&entry.ask, entry.end.as_ref().map(|(_, heard)| heard)) else { continue };
+            let Some(next) = state.after(&entry.ask, entry.end.as_ref().map(|(_, heard)| heard))
+            else {
+                continue;
+            };
             if let Some(end) = self.go_on(done | (1 << index), &next) {
                 return Some(end);
             }
@@ -55,15 +74,25 @@ impl Search<'_> {
     }
 
     fn ends(&self) -> impl Iterator<Item = (usize, u64)> {
-        self.history.iter().enumerate().filter_map(|(index, entry)| Some((index, entry.end.as_ref()?.0)))
+        self.history
+            .iter()
+            .enumerate()
+            .filter_map(|(index, entry)| Some((index, entry.end.as_ref()?.0)))
     }
 
     /// What could have come next in the longest attempt, and did not fit.
     fn explain(&self) -> String {
         let is_open = |index: usize| self.longest & (1 << index) == 0;
-        let first_end = self.ends().filter(|(index, _)| is_open(*index)).map(|(_, at)| at).min();
-        let next =
-            self.history.iter().enumerate().filter(|(index, entry)| is_open(*index) && Some(entry.begin) <= first_end);
+        let first_end = self
+            .ends()
+            .filter(|(index, _)| is_open(*index))
+            .map(|(_, at)| at)
+            .min();
+        let next = self
+            .history
+            .iter()
+            .enumerate()
+            .filter(|(index, entry)| is_open(*index) && Some(entry.begin) <= first_end);
         let next: Vec<String> = next.map(|(_, entry)| format!("  {entry:?}")).collect();
         format!(
             "no order of the {} calls explains the responses; at best {} of them, and then none of\n{}",

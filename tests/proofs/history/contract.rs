@@ -30,11 +30,20 @@ impl State {
             // A call with an unknown outcome matters only if it was executed.
             (Request::List { .. } | Request::Look { .. }, None)
             | (Request::Create { .. }, Some(Observed::InProgress)) => Some(self.clone()),
-            (Request::Create { scope, body, identity }, heard) => match self.claims.get(scope) {
+            (
+                Request::Create {
+                    scope,
+                    body,
+                    identity,
+                },
+                heard,
+            ) => match self.claims.get(scope) {
                 Some(claim) => self.answer(scope, claim, *body, identity.as_ref(), heard),
                 None => self.execute(scope, *body, identity.as_ref(), heard),
             },
-            (Request::List { tenant, identity }, Some(Observed::Orders(ids))) => self.list(tenant, identity, ids),
+            (Request::List { tenant, identity }, Some(Observed::Orders(ids))) => {
+                self.list(tenant, identity, ids)
+            }
             (Request::Look { scope }, Some(Observed::Known(known))) => {
                 (self.claims.contains_key(scope) == *known).then(|| self.clone())
             }
@@ -44,17 +53,30 @@ impl State {
 
     /// The numbers of claims and of orders.
     pub fn count(&self) -> (usize, usize) {
-        (self.claims.len(), self.claims.values().filter(|claim| claim.made).count())
+        (
+            self.claims.len(),
+            self.claims.values().filter(|claim| claim.made).count(),
+        )
     }
 
     /// The key is free, so the command is executed.
-    fn execute(&self, scope: &Scope, body: u8, identity: Option<&String>, heard: Option<&Observed>) -> Option<State> {
+    fn execute(
+        &self,
+        scope: &Scope,
+        body: u8,
+        identity: Option<&String>,
+        heard: Option<&Observed>,
+    ) -> Option<State> {
         let mut next = self.clone();
         let identity = identity.map(|identity| (scope.tenant, identity.clone()));
-        let stands = identity.as_ref().and_then(|identity| self.orders.get(identity));
+        let stands = identity
+            .as_ref()
+            .and_then(|identity| self.orders.get(identity));
         let (made, answer) = match (heard, stands) {
             (None, stands) => (stands.is_none(), None),
-            (Some(Observed::Made(answer)), None) if !answer.replayed && !self.knows(&answer.order) => {
+            (Some(Observed::Made(answer)), None)
+                if !answer.replayed && !self.knows(&answer.order) =>
+            {
                 (true, Some(answer))
             }
             (Some(Observed::Duplicate(answer)), Some(known))
@@ -66,10 +88,14 @@ impl State {
         };
         if let Some(identity) = identity {
             let order = answer.map(|answer| answer.order.clone());
-            next.orders.entry(identity).and_modify(|known| *known = known.take().or(order.clone())).or_insert(order);
+            next.orders
+                .entry(identity)
+                .and_modify(|known| *known = known.take().or(order.clone()))
+                .or_insert(order);
         }
         let answer = answer.map(|answer| (answer.order.clone(), answer.text.clone()));
-        next.claims.insert(scope.clone(), Claim { body, made, answer });
+        next.claims
+            .insert(scope.clone(), Claim { body, made, answer });
         Some(next)
     }
 
@@ -82,24 +108,41 @@ impl State {
         identity: Option<&String>,
         heard: Option<&Observed>,
     ) -> Option<State> {
-        let Some(heard) = heard else { return Some(self.clone()) };
+        let Some(heard) = heard else {
+            return Some(self.clone());
+        };
         if claim.body != body {
             return (*heard == Observed::Conflict).then(|| self.clone());
         }
-        let (Observed::Made(answer) | Observed::Duplicate(answer)) = heard else { return None };
+        let (Observed::Made(answer) | Observed::Duplicate(answer)) = heard else {
+            return None;
+        };
         let same_kind = matches!(heard, Observed::Made(_)) == claim.made;
         if !same_kind || !answer.replayed {
             return None;
         }
         match &claim.answer {
-            Some((order, text)) => (*order == answer.order && *text == answer.text).then(|| self.clone()),
+            Some((order, text)) => {
+                (*order == answer.order && *text == answer.text).then(|| self.clone())
+            }
             None => self.learn(scope, claim, identity, answer),
         }
     }
 
     /// The first response was lost, and is seen here for the first time.
-    fn learn(&self, scope: &Scope, claim: &Claim, identity: Option<&String>, answer: &StoredResponse) -> Option<State> {
-        if claim.made && self.claims.values().any(|other| other.made && other.names(&answer.order)) {
+    fn learn(
+        &self,
+        scope: &Scope,
+        claim: &Claim,
+        identity: Option<&String>,
+        answer: &StoredResponse,
+    ) -> Option<State> {
+        if claim.made
+            && self
+                .claims
+                .values()
+                .any(|other| other.made && other.names(&answer.order))
+        {
             return None;
         }
         let mut next = self.clone();
@@ -135,7 +178,9 @@ impl State {
 
 impl Claim {
     fn names(&self, order: &str) -> bool {
-        self.answer.as_ref().is_some_and(|(known, _)| known == order)
+        self.answer
+            .as_ref()
+            .is_some_and(|(known, _)| known == order)
     }
 }
 

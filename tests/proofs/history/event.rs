@@ -99,12 +99,17 @@ pub fn lines(history: &[Entry]) -> String {
                 event["heard"] = json!(heard);
                 events.push((*at, event));
             }
-            None => events.push((u64::MAX, json!({"client": entry.client, "type": "info", "ask": entry.ask}))),
+            None => events.push((
+                u64::MAX,
+                json!({"client": entry.client, "type": "info", "ask": entry.ask}),
+            )),
         }
     }
     events.sort_by_key(|(at, _)| *at);
-    events.into_iter().fold(String::new(), |mut text, (_, event)| {
-        writeln!(text, "{event}").expect("a string takes everything");
-        text
-    })
+    events
+        .into_iter()
+        .fold(String::new(), |mut text, (_, event)| {
+            writeln!(text, "{event}").expect("a string takes everything");
+            text
+        })
 }

@@ -47,7 +47,13 @@ pub struct Plan {
 
 impl Default for Plan {
     fn default() -> Self {
-        Self { dialect: Dialect::Postgres, processes: 1, groups: 40, kills: 3, fixture: "" }
+        Self {
+            dialect: Dialect::Postgres,
+            processes: 1,
+            groups: 40,
+            kills: 3,
+            fixture: "",
+        }
     }
 }
 
@@ -61,13 +67,21 @@ pub fn history_of(plan: &Plan) -> Result<(), String> {
     judged.map_err(|(fault, history)| {
         let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("history-{seed}.jsonl"));
         fs::write(&file, event::lines(&history)).expect("the directory is there for this");
-        format!("{fault}\nseed {seed} (HISTORY_SEED); the history is in {}", file.display())
+        format!(
+            "{fault}\nseed {seed} (HISTORY_SEED); the history is in {}",
+            file.display()
+        )
     })
 }
 
-#[expect(clippy::disallowed_methods, reason = "the seed of a failed run is given to the test and not to the service")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the seed of a failed run is given to the test and not to the service"
+)]
 fn seed() -> u64 {
-    let given = std::env::var("HISTORY_SEED").ok().map(|text| text.parse().expect("HISTORY_SEED is a number"));
+    let given = std::env::var("HISTORY_SEED")
+        .ok()
+        .map(|text| text.parse().expect("HISTORY_SEED is a number"));
     given.unwrap_or_else(|| getrandom::u64().expect("the system has randomness") % 1_000_000)
 }
 
@@ -97,20 +111,38 @@ fn run(plan: &Plan, seed: u64) -> Result<(), (String, Vec<Entry>)> {
     let orders = judge(&database, &histories)?;
     let (history, kills) = (histories.concat(), fixture.kills.into_inner());
     let found = variety(&history);
-    println!("seed {seed}, {:?}: {} calls, {found:?}, {orders} orders, {kills} kills", plan.dialect, history.len());
+    println!(
+        "seed {seed}, {:?}: {} calls, {found:?}, {orders} orders, {kills} kills",
+        plan.dialect,
+        history.len()
+    );
     // A run in which nothing happens proves nothing.
     let is_full = found.values().all(|number| *number > 0) && kills == plan.kills;
-    if is_full { Ok(()) } else { Err(("the run did not come to every case".to_owned(), history)) }
+    if is_full {
+        Ok(())
+    } else {
+        Err(("the run did not come to every case".to_owned(), history))
+    }
 }
 
 /// Lets the groups play, some at a time.
 fn play(plan: &Plan, seed: u64, fixture: &Fixture) -> Result<Vec<Vec<Entry>>, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime needs no more");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime needs no more");
     let mut draw = Draw(seed);
-    let draws: Vec<Draw> = (0..plan.groups).map(|_| Draw(draw.below(u64::MAX))).collect();
+    let draws: Vec<Draw> = (0..plan.groups)
+        .map(|_| Draw(draw.below(u64::MAX)))
+        .collect();
     runtime.block_on(async {
-        let groups = draws.into_iter().enumerate().map(|(number, draw)| group(fixture, number, draw));
-        let played = stream::iter(groups).buffer_unordered(SIDE_BY_SIDE).try_collect();
+        let groups = draws
+            .into_iter()
+            .enumerate()
+            .map(|(number, draw)| group(fixture, number, draw));
+        let played = stream::iter(groups)
+            .buffer_unordered(SIDE_BY_SIDE)
+            .try_collect();
         tokio::time::timeout(LIMIT, played)
             .await
             .unwrap_or_else(|_| Err(format!("the run does not end within {LIMIT:?}")))
@@ -128,7 +160,8 @@ fn kill_now_and_then(
 ) {
     for kill in 0..plan.kills {
         let calls = plan.groups * CALLS_OF_A_GROUP * (kill + 1) / (plan.kills + 1);
-        let has_come = || fixture.calls.load(Ordering::Relaxed) >= calls || is_over.load(Ordering::Relaxed);
+        let has_come =
+            || fixture.calls.load(Ordering::Relaxed) >= calls || is_over.load(Ordering::Relaxed);
         until(LIMIT, "enough calls were made for the next kill", has_come);
         if is_over.load(Ordering::Relaxed) {
             return;
@@ -145,9 +178,18 @@ fn kill_now_and_then(
 
 /// A client of a tenant, with a new API key.
 fn client_of(database: &Database, tenant: &str, address: SocketAddr) -> Caller {
-    let mut db = Db::open(&config(database.url(), &[]).database).expect("the database of the test takes connections");
-    let api_key = api_key::issue(&mut db, &tenant.into(), "shop", &["orders:write", "orders:read"]);
-    Caller::new(address, Some(api_key.unwrap_or_else(|error| panic!("a key can be issued: {error}"))))
+    let mut db = Db::open(&config(database.url(), &[]).database)
+        .expect("the database of the test takes connections");
+    let api_key = api_key::issue(
+        &mut db,
+        &tenant.into(),
+        "shop",
+        &["orders:write", "orders:read"],
+    );
+    Caller::new(
+        address,
+        Some(api_key.unwrap_or_else(|error| panic!("a key can be issued: {error}"))),
+    )
 }
 
 /// Checks each history, and that the rows are those of the last states: nothing more, nothing less.
@@ -160,12 +202,19 @@ fn judge(database: &Database, histories: &[Vec<Entry>]) -> Result<usize, (String
         orders += state.count().1;
     }
     let count = |number: usize| i64::try_from(number).expect("a run is small");
-    let expected = Tally { claims: count(keys), operations: count(keys), ..Tally::orders(count(orders)) };
+    let expected = Tally {
+        claims: count(keys),
+        operations: count(keys),
+        ..Tally::orders(count(orders))
+    };
     let found = Tally::of(database);
     if found == expected {
         return Ok(orders);
     }
-    Err((format!("the rows are {found:?}; the responses imply {expected:?}"), histories.concat()))
+    Err((
+        format!("the rows are {found:?}; the responses imply {expected:?}"),
+        histories.concat(),
+    ))
 }
 
 /// How often each case happened.
@@ -176,10 +225,19 @@ fn variety(history: &[Entry]) -> BTreeMap<&'static str, usize> {
         Some(Observed::Made(answer)) => is_replay(answer),
         Some(Observed::Duplicate(_)) => "duplicates",
         Some(Observed::Conflict) => "conflicts",
-        Some(Observed::InProgress | Observed::Orders(_) | Observed::Known(_) | Observed::Other(_)) => "others",
+        Some(
+            Observed::InProgress | Observed::Orders(_) | Observed::Known(_) | Observed::Other(_),
+        ) => "others",
     };
-    let cases = ["without a response", "replays", "firsts", "duplicates", "conflicts"];
-    let mut found: BTreeMap<&'static str, usize> = cases.into_iter().map(|case| (case, 0)).collect();
+    let cases = [
+        "without a response",
+        "replays",
+        "firsts",
+        "duplicates",
+        "conflicts",
+    ];
+    let mut found: BTreeMap<&'static str, usize> =
+        cases.into_iter().map(|case| (case, 0)).collect();
     for entry in history {
         *found.entry(case(entry)).or_default() += 1;
     }

@@ -75,7 +75,10 @@ pub async fn group(fixture: &Fixture, number: usize, mut draw: Draw) -> Result<V
     });
     let mut history: Vec<Entry> = join_all(shops).await.concat();
     let asked: BTreeSet<(Scope, u8)> = history.iter().filter_map(Entry::intent).collect();
-    let mut rest: Vec<Request> = asked.iter().map(|(scope, body)| create(number, scope.clone(), *body)).collect();
+    let mut rest: Vec<Request> = asked
+        .iter()
+        .map(|(scope, body)| create(number, scope.clone(), *body))
+        .collect();
     let scopes: BTreeSet<Scope> = asked.into_iter().map(|(scope, _)| scope).collect();
     rest.extend(scopes.into_iter().map(|scope| Request::Look { scope }));
     for tenant in TENANTS {
@@ -97,28 +100,53 @@ async fn shop_about(fixture: &Fixture, group: usize, shop: usize, mut draw: Draw
     for call in 0..CALLS {
         // They all start with concurrent requests on one key.
         let is_first = call == 0;
-        let tenant = if is_first { "acme" } else { draw.of(&["acme", "acme", "acme", "other"]) };
+        let tenant = if is_first {
+            "acme"
+        } else {
+            draw.of(&["acme", "acme", "acme", "other"])
+        };
         let name = if is_first { "a" } else { draw.of(&["a", "b"]) };
-        let scope = Scope { tenant, key: format!("{group}-{name}") };
+        let scope = Scope {
+            tenant,
+            key: format!("{group}-{name}"),
+        };
         // The first key is mostly used as it should be; the second also for the order of the first.
-        let body = if name == "a" { draw.of(&[0, 0, 0, 0, 1, 2]) } else { draw.of(&[0, 2, 2, 1]) };
+        let body = if name == "a" {
+            draw.of(&[0, 0, 0, 0, 1, 2])
+        } else {
+            draw.of(&[0, 2, 2, 1])
+        };
         let ask = match draw.below(10) {
             kind if is_first || kind < 7 => create(group, scope, body),
-            7 | 8 => Request::List { tenant, identity: format!("{group}-{}", draw.of(&["x", "y"])) },
+            7 | 8 => Request::List {
+                tenant,
+                identity: format!("{group}-{}", draw.of(&["x", "y"])),
+            },
             _ => Request::Look { scope },
         };
         let leaves = draw.below(4) == 0;
-        let timeout = if leaves { Duration::from_millis(draw.below(SHORT_TIMEOUT)) } else { TIMEOUT };
+        let timeout = if leaves {
+            Duration::from_millis(draw.below(SHORT_TIMEOUT))
+        } else {
+            TIMEOUT
+        };
         history.extend(fixture.call(shop, &ask, timeout, &mut draw).await);
     }
     history
 }
 
 /// Retries until it gets a response.
-async fn settle(fixture: &Fixture, ask: &Request, draw: &mut Draw, history: &mut Vec<Entry>) -> Result<(), String> {
+async fn settle(
+    fixture: &Fixture,
+    ask: &Request,
+    draw: &mut Draw,
+    history: &mut Vec<Entry>,
+) -> Result<(), String> {
     for _ in 0..TRIES {
         let entry = fixture.call(SHOPS, ask, TIMEOUT, draw).await;
-        let is_over = entry.as_ref().is_some_and(|entry| !matches!(entry.end, None | Some((_, Observed::InProgress))));
+        let is_over = entry
+            .as_ref()
+            .is_some_and(|entry| !matches!(entry.end, None | Some((_, Observed::InProgress))));
         history.extend(entry);
         if is_over {
             return Ok(());
@@ -128,12 +156,18 @@ async fn settle(fixture: &Fixture, ask: &Request, draw: &mut Draw, history: &mut
 }
 
 fn create(group: usize, scope: Scope, body: u8) -> Request {
-    Request::Create { scope, body, identity: identity(group, body) }
+    Request::Create {
+        scope,
+        body,
+        identity: identity(group, body),
+    }
 }
 
 /// The order's own identity; the third body has none.
 fn identity(group: usize, body: u8) -> Option<String> {
-    ["x", "y"].get(usize::from(body)).map(|name| format!("{group}-{name}"))
+    ["x", "y"]
+        .get(usize::from(body))
+        .map(|name| format!("{group}-{name}"))
 }
 
 impl Entry {
@@ -148,9 +182,19 @@ impl Entry {
 impl Fixture {
     /// Makes one call to one of the processes. `None` if it certainly had no effect and nothing was
     /// observed.
-    async fn call(&self, client: usize, ask: &Request, timeout: Duration, draw: &mut Draw) -> Option<Entry> {
+    async fn call(
+        &self,
+        client: usize,
+        ask: &Request,
+        timeout: Duration,
+        draw: &mut Draw,
+    ) -> Option<Entry> {
         self.calls.fetch_add(1, Ordering::Relaxed);
-        let addresses = self.addresses.lock().expect("no test panics with it").clone();
+        let addresses = self
+            .addresses
+            .lock()
+            .expect("no test panics with it")
+            .clone();
         let address = draw.of(&addresses);
         let request = self.request(address, ask);
         let begin = self.now();
@@ -163,21 +207,34 @@ impl Fixture {
             Ok(Ok(response)) => heard(ask, response).await.map(|heard| (self.now(), heard)),
         };
         let matters = end.is_some() || matches!(ask, Request::Create { .. });
-        matters.then(|| Entry { client, ask: ask.clone(), begin, end })
+        matters.then(|| Entry {
+            client,
+            ask: ask.clone(),
+            begin,
+            end,
+        })
     }
 
     fn request(&self, address: SocketAddr, ask: &Request) -> RequestBuilder {
         let caller = |tenant: &str| self.callers[usize::from(tenant != TENANTS[0])].at(address);
         match ask {
-            Request::Create { scope, body, identity } => {
+            Request::Create {
+                scope,
+                body,
+                identity,
+            } => {
                 let order = order(*body, identity.as_deref());
                 caller(scope.tenant).command(Method::POST, "/v1/orders", &scope.key, &order)
             }
-            Request::List { tenant, identity } => {
-                caller(tenant).request(Method::GET, &format!("/v1/orders?channel=web&externalOrderId={identity}"))
-            }
+            Request::List { tenant, identity } => caller(tenant).request(
+                Method::GET,
+                &format!("/v1/orders?channel=web&externalOrderId={identity}"),
+            ),
             Request::Look { scope } => {
-                let path = format!("/v1/operations?command=orders.create&idempotencyKey={}", scope.key);
+                let path = format!(
+                    "/v1/operations?command=orders.create&idempotencyKey={}",
+                    scope.key
+                );
                 caller(scope.tenant).request(Method::GET, &path)
             }
         }
@@ -189,8 +246,15 @@ impl Fixture {
 
     async fn wait_for_a_process(&self) {
         eventually(RESTART, "a process that listens", async || {
-            let addresses = self.addresses.lock().expect("no test panics with it").clone();
-            addresses.iter().any(|address| TcpStream::connect(address).is_ok()).then_some(())
+            let addresses = self
+                .addresses
+                .lock()
+                .expect("no test panics with it")
+                .clone();
+            addresses
+                .iter()
+                .any(|address| TcpStream::connect(address).is_ok())
+                .then_some(())
         })
         .await;
     }
@@ -210,10 +274,19 @@ fn order(body: u8, identity: Option<&str>) -> Value {
 /// Interprets a response. `None` if it is truncated or leaves the outcome unknown.
 async fn heard(ask: &Request, response: Response) -> Option<Observed> {
     let status = response.status().as_u16();
-    let header =
-        |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("").to_owned();
-    let (replayed, kind, location) =
-        (header("idempotent-replayed") == "true", header("content-type"), header("location"));
+    let header = |name: &str| {
+        response
+            .headers()
+            .get(name)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or("")
+            .to_owned()
+    };
+    let (replayed, kind, location) = (
+        header("idempotent-replayed") == "true",
+        header("content-type"),
+        header("location"),
+    );
     let text = response.text().await.ok()?;
     let document: Value = serde_json::from_str(&text).unwrap_or_default();
     let answer = || StoredResponse {
@@ -223,16 +296,20 @@ async fn heard(ask: &Request, response: Response) -> Option<Observed> {
     };
     let ids = |list: &str| -> Vec<String> {
         let entries = document[list].as_array().into_iter().flatten();
-        entries.map(|entry| entry["orderId"].as_str().unwrap_or("").to_owned()).collect()
+        entries
+            .map(|entry| entry["orderId"].as_str().unwrap_or("").to_owned())
+            .collect()
     };
-    Some(match (ask, status, document["error"].as_str().unwrap_or("")) {
-        (_, 503, "ServiceUnavailable") => return None,
-        (Request::Create { .. }, 201, _) => Observed::Made(answer()),
-        (Request::Create { .. }, 409, "IdempotencyKeyInProgress") => Observed::InProgress,
-        (Request::Create { .. }, 409, "DuplicateOrder") => Observed::Duplicate(answer()),
-        (Request::Create { .. }, 409, "IdempotencyKeyConflict") => Observed::Conflict,
-        (Request::List { .. }, 200, _) => Observed::Orders(ids("orders")),
-        (Request::Look { .. }, 200, _) => Observed::Known(!ids("operations").is_empty()),
-        _ => Observed::Other(format!("{status} {text}")),
-    })
+    Some(
+        match (ask, status, document["error"].as_str().unwrap_or("")) {
+            (_, 503, "ServiceUnavailable") => return None,
+            (Request::Create { .. }, 201, _) => Observed::Made(answer()),
+            (Request::Create { .. }, 409, "IdempotencyKeyInProgress") => Observed::InProgress,
+            (Request::Create { .. }, 409, "DuplicateOrder") => Observed::Duplicate(answer()),
+            (Request::Create { .. }, 409, "IdempotencyKeyConflict") => Observed::Conflict,
+            (Request::List { .. }, 200, _) => Observed::Orders(ids("orders")),
+            (Request::Look { .. }, 200, _) => Observed::Known(!ids("operations").is_empty()),
+            _ => Observed::Other(format!("{status} {text}")),
+        },
+    )
 }

@@ -221,9 +221,17 @@ enum Action {
 fn arrangements() -> Vec<Vec<Call>> {
     use Body::{One, Other};
     let calls = |bodies: [Body; CALLS]| {
-        (0..).zip(bodies).map(|(number, body): (usize, _)| Call { body, process: number % 2 }).collect()
+        (0..)
+            .zip(bodies)
+            .map(|(number, body): (usize, _)| Call {
+                body,
+                process: number % 2,
+            })
+            .collect()
     };
-    [[One, One, Other], [One, Other, One], [Other, One, One]].map(calls).into()
+    [[One, One, Other], [One, Other, One], [Other, One, One]]
+        .map(calls)
+        .into()
 }
 
 const CALLS: usize = 3;
@@ -233,9 +241,17 @@ fn claim_protocol_keeps_its_invariants() {
     for guarded in [true, false] {
         let mut reached = Vec::new();
         for calls in arrangements() {
-            let protocol = Protocol { calls, guarded, flaw: None };
+            let protocol = Protocol {
+                calls,
+                guarded,
+                flaw: None,
+            };
             let checker = protocol.checker().threads(2).spawn_bfs().join();
-            println!("guarded: {guarded}: {} states, {} deep", checker.unique_state_count(), checker.max_depth());
+            println!(
+                "guarded: {guarded}: {} states, {} deep",
+                checker.unique_state_count(),
+                checker.max_depth()
+            );
             assert!(checker.is_done());
             for (promise, _) in properties::PROMISES {
                 checker.assert_no_discovery(promise);
@@ -260,11 +276,21 @@ fn every_claim_flaw_is_detected() {
     ];
     for (flaw, broken) in flaws {
         let mut paths = arrangements().into_iter().filter_map(|calls| {
-            let protocol = Protocol { calls, guarded: false, flaw: Some(flaw) };
-            let checker = protocol.checker().finish_when(HasDiscoveries::AllOf([broken].into())).spawn_bfs().join();
+            let protocol = Protocol {
+                calls,
+                guarded: false,
+                flaw: Some(flaw),
+            };
+            let checker = protocol
+                .checker()
+                .finish_when(HasDiscoveries::AllOf([broken].into()))
+                .spawn_bfs()
+                .join();
             checker.discovery(broken)
         });
-        let path = paths.next().unwrap_or_else(|| panic!("{flaw:?}: not found"));
+        let path = paths
+            .next()
+            .unwrap_or_else(|| panic!("{flaw:?}: not found"));
         println!("{flaw:?} breaks \"{broken}\":\n  {:?}", path.into_actions());
     }
 }

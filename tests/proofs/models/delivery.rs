@@ -253,15 +253,26 @@ impl Place {
     }
 }
 
-const VERIFICATIONS: [Verification; 4] =
-    [Verification::LookupThenSend, Verification::LookupAndWait, Verification::Resend, Verification::Manual];
+const VERIFICATIONS: [Verification; 4] = [
+    Verification::LookupThenSend,
+    Verification::LookupAndWait,
+    Verification::Resend,
+    Verification::Manual,
+];
 
 #[test]
 fn outbox_protocol_keeps_its_invariants() {
     for verification in VERIFICATIONS {
-        let protocol = Protocol { verification, flaw: None };
+        let protocol = Protocol {
+            verification,
+            flaw: None,
+        };
         let checker = protocol.checker().threads(2).spawn_bfs().join();
-        println!("{verification:?}: {} states, {} deep", checker.unique_state_count(), checker.max_depth());
+        println!(
+            "{verification:?}: {} states, {} deep",
+            checker.unique_state_count(),
+            checker.max_depth()
+        );
         assert!(checker.is_done(), "{verification:?}");
         checker.assert_properties();
     }
@@ -270,29 +281,88 @@ fn outbox_protocol_keeps_its_invariants() {
 #[test]
 fn every_outbox_flaw_is_detected() {
     let flaws = [
-        (Verification::LookupAndWait, Flaw::NoFencing, properties::ONCE),
-        (Verification::LookupThenSend, Flaw::NoFencing, properties::FINAL),
-        (Verification::LookupAndWait, Flaw::SendsUnverified, properties::ONCE),
-        (Verification::Manual, Flaw::SendsUnverified, properties::ONCE),
-        (Verification::LookupAndWait, Flaw::AbsenceCountsAtOnce, properties::ONCE),
-        (Verification::LookupAndWait, Flaw::TakeoverAssumesNotSent, properties::ONCE),
-        (Verification::LookupAndWait, Flaw::TakeoverKeepsOldWindow, properties::ONCE),
-        (Verification::Manual, Flaw::PermissionStays, properties::ONCE),
-        (Verification::LookupThenSend, Flaw::WithdrawsUnknownOutcome, properties::ABSENT),
-        (Verification::LookupAndWait, Flaw::SendsLate, properties::ONCE),
-        (Verification::LookupThenSend, Flaw::RejectionIsFinal, properties::ABSENT),
+        (
+            Verification::LookupAndWait,
+            Flaw::NoFencing,
+            properties::ONCE,
+        ),
+        (
+            Verification::LookupThenSend,
+            Flaw::NoFencing,
+            properties::FINAL,
+        ),
+        (
+            Verification::LookupAndWait,
+            Flaw::SendsUnverified,
+            properties::ONCE,
+        ),
+        (
+            Verification::Manual,
+            Flaw::SendsUnverified,
+            properties::ONCE,
+        ),
+        (
+            Verification::LookupAndWait,
+            Flaw::AbsenceCountsAtOnce,
+            properties::ONCE,
+        ),
+        (
+            Verification::LookupAndWait,
+            Flaw::TakeoverAssumesNotSent,
+            properties::ONCE,
+        ),
+        (
+            Verification::LookupAndWait,
+            Flaw::TakeoverKeepsOldWindow,
+            properties::ONCE,
+        ),
+        (
+            Verification::Manual,
+            Flaw::PermissionStays,
+            properties::ONCE,
+        ),
+        (
+            Verification::LookupThenSend,
+            Flaw::WithdrawsUnknownOutcome,
+            properties::ABSENT,
+        ),
+        (
+            Verification::LookupAndWait,
+            Flaw::SendsLate,
+            properties::ONCE,
+        ),
+        (
+            Verification::LookupThenSend,
+            Flaw::RejectionIsFinal,
+            properties::ABSENT,
+        ),
     ];
     for (verification, flaw, broken) in flaws {
-        let protocol = Protocol { verification, flaw: Some(flaw) };
-        let checker = protocol.checker().finish_when(HasDiscoveries::AllOf([broken].into())).spawn_bfs().join();
-        let path = checker.discovery(broken).unwrap_or_else(|| panic!("{verification:?}, {flaw:?}: not found"));
-        println!("{verification:?} with {flaw:?} breaks \"{broken}\":\n  {:?}", path.into_actions());
+        let protocol = Protocol {
+            verification,
+            flaw: Some(flaw),
+        };
+        let checker = protocol
+            .checker()
+            .finish_when(HasDiscoveries::AllOf([broken].into()))
+            .spawn_bfs()
+            .join();
+        let path = checker
+            .discovery(broken)
+            .unwrap_or_else(|| panic!("{verification:?}, {flaw:?}: not found"));
+        println!(
+            "{verification:?} with {flaw:?} breaks \"{broken}\":\n  {:?}",
+            path.into_actions()
+        );
     }
 }
 
 #[test]
 fn deduplicating_erp_tolerates_a_late_send() {
-    let protocol = Protocol { verification: Verification::LookupThenSend, flaw: Some(Flaw::SendsLate) };
+    let protocol = Protocol {
+        verification: Verification::LookupThenSend,
+        flaw: Some(Flaw::SendsLate),
+    };
     let checker = protocol.checker().threads(2).spawn_bfs().join();
     assert!(checker.is_done());
     checker.assert_no_discovery(properties::ONCE);

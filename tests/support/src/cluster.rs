@@ -84,20 +84,32 @@ impl Cluster {
     pub fn requiring_tls(identity: &Identity) -> Self {
         let cluster = Self::alone();
         let data = cluster.home.join("data");
-        for (from, name) in [(identity.certificate(), "server.crt"), (identity.key(), "server.key")] {
+        for (from, name) in [
+            (identity.certificate(), "server.crt"),
+            (identity.key(), "server.key"),
+        ] {
             let file = data.join(name);
             fs::copy(from, &file).expect("the directory is writable");
-            fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("the file is ours");
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o600))
+                .expect("the file is ours");
             give_to_server(&file);
         }
         cluster.execute("ALTER SYSTEM SET ssl = on");
-        fs::write(data.join("pg_hba.conf"), "hostssl all all all scram-sha-256\n").expect("the file is writable");
+        fs::write(
+            data.join("pg_hba.conf"),
+            "hostssl all all all scram-sha-256\n",
+        )
+        .expect("the file is writable");
         cluster.control("restart");
         cluster
     }
 
     fn start(initdb_options: &str, settings: &[&str], volume: Option<&Path>) -> Self {
-        let home = tempfile::Builder::new().prefix("orders-postgres-").tempdir().expect("a temporary directory").keep();
+        let home = tempfile::Builder::new()
+            .prefix("orders-postgres-")
+            .tempdir()
+            .expect("a temporary directory")
+            .keep();
         give_to_server(&home);
         if let Some(volume) = volume {
             let data = volume.join("data");
@@ -107,10 +119,23 @@ impl Cluster {
         }
         let (port, password) = (free_port(), uuid::Uuid::new_v4().simple().to_string());
         let mut command = server_command(Path::new("sh"), &home);
-        command.args(["-c", KEEPER, "keep-postgres"]).arg(find_programs().expect(MISSING)).arg(&home);
-        command.arg(port.to_string()).args(REPLICATION).args(settings).env("INITDB_OPTIONS", initdb_options);
+        command
+            .args(["-c", KEEPER, "keep-postgres"])
+            .arg(find_programs().expect(MISSING))
+            .arg(&home);
+        command
+            .arg(port.to_string())
+            .args(REPLICATION)
+            .args(settings)
+            .env("INITDB_OPTIONS", initdb_options);
         let keeper = start_keeper(command, &password);
-        Self { port, password, home, admin: Mutex::default(), keeper }
+        Self {
+            port,
+            password,
+            home,
+            admin: Mutex::default(),
+            keeper,
+        }
     }
 
     /// Starts a durable standby. From now on every commit of this server waits for it.
@@ -122,8 +147,17 @@ impl Cluster {
         let settings = fs::read(data.join("postgresql.conf")).expect("initdb created it");
         fs::remove_dir_all(&data).expect("the directory is writable");
         let mut backup = standby.program("pg_basebackup");
-        backup.args(["--host=127.0.0.1", "--username=postgres", "--wal-method=stream", "--write-recovery-conf"]);
-        backup.args(["--checkpoint=fast", "--pgdata=data", &format!("--port={}", self.port)]);
+        backup.args([
+            "--host=127.0.0.1",
+            "--username=postgres",
+            "--wal-method=stream",
+            "--write-recovery-conf",
+        ]);
+        backup.args([
+            "--checkpoint=fast",
+            "--pgdata=data",
+            &format!("--port={}", self.port),
+        ]);
         run(backup.env("PGPASSWORD", &self.password));
         fs::write(data.join("postgresql.conf"), settings).expect("the directory is writable");
         standby.password.clone_from(&self.password);
@@ -151,7 +185,10 @@ impl Cluster {
 
     /// Kills the postmaster with SIGKILL. The server cannot be started again.
     pub fn kill(&self) {
-        assert!(signal("-KILL", self.postmaster().expect("the server is running")));
+        assert!(signal(
+            "-KILL",
+            self.postmaster().expect("the server is running")
+        ));
     }
 
     /// Whether the server has exited.
@@ -178,19 +215,33 @@ impl Cluster {
             assert!(signal("-STOP", postmaster));
             let pids = "pg_backend_pid(), (SELECT array_agg(pid) FROM pg_stat_activity)";
             let query = diesel::select(diesel::dsl::sql::<(Integer, Array<Integer>)>(pids));
-            query.get_result(admin).expect("this connection is not frozen")
+            query
+                .get_result(admin)
+                .expect("this connection is not frozen")
         });
         // `pg_stat_activity` lists a new connection late; Linux knows it at once.
-        let children = fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children")).unwrap_or_default();
-        let others = children.split_whitespace().filter_map(|child| child.parse().ok()).chain(listed);
-        let all: Vec<u32> = others.filter(|pid| *pid != own).map(i32::cast_unsigned).chain([postmaster]).collect();
-        assert!(all.iter().all(|process| signal("-STOP", *process)), "the processes can be stopped");
+        let children = fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"))
+            .unwrap_or_default();
+        let others = children
+            .split_whitespace()
+            .filter_map(|child| child.parse().ok())
+            .chain(listed);
+        let all: Vec<u32> = others
+            .filter(|pid| *pid != own)
+            .map(i32::cast_unsigned)
+            .chain([postmaster])
+            .collect();
+        assert!(
+            all.iter().all(|process| signal("-STOP", *process)),
+            "the processes can be stopped"
+        );
         Frozen(all)
     }
 
     /// Runs a statement as the superuser, and panics if it fails.
     pub fn execute(&self, sql: &str) {
-        self.administer(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
+        self.administer(sql)
+            .unwrap_or_else(|error| panic!("{sql}: {error}"));
     }
 
     /// Runs a statement as the superuser.
@@ -203,10 +254,15 @@ impl Cluster {
         static OPTIONS: OnceLock<String> = OnceLock::new();
         let options = OPTIONS.get_or_init(|| {
             self.execute(&format!("CREATE DATABASE \"{TEMPLATE}\""));
-            migrate(&config(&self.url(TEMPLATE), &[]).database).expect("the migrations apply to an empty database");
+            migrate(&config(&self.url(TEMPLATE), &[]).database)
+                .expect("the migrations apply to an empty database");
             // Since version 15 the default is to write every page to the WAL, which pays off only
             // with `fsync`.
-            let strategy = if self.major_version() >= 15 { "STRATEGY FILE_COPY" } else { "" };
+            let strategy = if self.major_version() >= 15 {
+                "STRATEGY FILE_COPY"
+            } else {
+                ""
+            };
             format!("TEMPLATE \"{TEMPLATE}\" {strategy}")
         });
         self.create(options)
@@ -232,13 +288,19 @@ impl Cluster {
 
     /// The superuser's URL of a database, including the password.
     pub fn url(&self, name: &str) -> String {
-        format!("postgres://postgres:{}@127.0.0.1:{}/{name}", self.password, self.port)
+        format!(
+            "postgres://postgres:{}@127.0.0.1:{}/{name}",
+            self.password, self.port
+        )
     }
 
     /// The URL of a database on this server or on its standby, whichever accepts writes.
     pub fn failover_url(&self, standby: &Self, name: &str) -> String {
         let hosts = format!("127.0.0.1:{},127.0.0.1:{}", self.port, standby.port);
-        format!("postgres://postgres:{}@{hosts}/{name}?target_session_attrs=read-write", self.password)
+        format!(
+            "postgres://postgres:{}@{hosts}/{name}?target_session_attrs=read-write",
+            self.password
+        )
     }
 
     /// The directory that holds `data` and `log`.
@@ -256,17 +318,25 @@ impl Cluster {
     fn as_admin<T>(&self, work: impl FnOnce(&mut PgConnection) -> T) -> T {
         let mut admin = self.admin.lock().unwrap_or_else(PoisonError::into_inner);
         admin.take_if(|connection| connection.batch_execute("SELECT 1").is_err());
-        let connect = || PgConnection::establish(&self.url("postgres")).expect("the server accepts connections");
+        let connect = || {
+            PgConnection::establish(&self.url("postgres")).expect("the server accepts connections")
+        };
         work(admin.get_or_insert_with(connect))
     }
 
     fn major_version(&self) -> u32 {
-        let version = fs::read_to_string(self.home.join("data/PG_VERSION")).expect("initdb created it");
+        let version =
+            fs::read_to_string(self.home.join("data/PG_VERSION")).expect("initdb created it");
         version.trim().parse().expect("the version is a number")
     }
 
     fn postmaster(&self) -> Option<u32> {
-        fs::read_to_string(self.home.join("data/postmaster.pid")).ok()?.lines().next()?.parse().ok()
+        fs::read_to_string(self.home.join("data/postmaster.pid"))
+            .ok()?
+            .lines()
+            .next()?
+            .parse()
+            .ok()
     }
 
     fn pg_ctl(&self, command: &str) -> Command {
@@ -302,7 +372,12 @@ impl Drop for Frozen {
 /// A command that runs as the server's user, without the developer's `PGPORT`, `PGDATA` and so on.
 fn server_command(program: &Path, home: &Path) -> Command {
     let mut command = Command::new(program);
-    command.current_dir(home).env_clear().env("PATH", search_path()).env("HOME", home).env("LC_ALL", "C");
+    command
+        .current_dir(home)
+        .env_clear()
+        .env("PATH", search_path())
+        .env("HOME", home)
+        .env("LC_ALL", "C");
     // A database with another locale than C then reports errors in German, if that is installed.
     command.env("LANGUAGE", "de");
     if let Some((uid, gid)) = unprivileged_user() {
@@ -324,7 +399,12 @@ fn give_to_server(path: &Path) {
 
 /// Starts the script and returns when the server accepts connections.
 fn start_keeper(mut command: Command, password: &str) -> Child {
-    let mut keeper = command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn().expect("sh starts");
+    let mut keeper = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .process_group(0)
+        .spawn()
+        .expect("sh starts");
     let input = keeper.stdin.as_mut().expect("standard input is a pipe");
     writeln!(input, "{password}").expect("the script reads the password");
 
@@ -333,30 +413,52 @@ fn start_keeper(mut command: Command, password: &str) -> Child {
     if output.read_exact(&mut first).is_err() || &first != b"ready\n" {
         let mut log = first.to_vec();
         drop(output.read_to_end(&mut log));
-        panic!("PostgreSQL did not start:\n{}", String::from_utf8_lossy(&log));
+        panic!(
+            "PostgreSQL did not start:\n{}",
+            String::from_utf8_lossy(&log)
+        );
     }
     keeper
 }
 
 /// The first directory that has all of PostgreSQL's server programs.
 pub fn find_programs() -> Option<PathBuf> {
-    candidates().into_iter().find(|directory| PROGRAMS.iter().all(|program| directory.join(program).is_file()))
+    candidates().into_iter().find(|directory| {
+        PROGRAMS
+            .iter()
+            .all(|program| directory.join(program).is_file())
+    })
 }
 
 /// In order: `pg_config --bindir`, the directories of common packages (newest first), and `PATH`.
 fn candidates() -> Vec<PathBuf> {
     let mut found = Vec::new();
     if let Ok(output) = Command::new("pg_config").arg("--bindir").output() {
-        found.push(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()));
+        found.push(PathBuf::from(
+            String::from_utf8_lossy(&output.stdout).trim(),
+        ));
     }
-    found.extend(versions_in("/usr/lib/postgresql", "").into_iter().map(|version| version.join("bin")));
-    found.extend(versions_in("/usr", "pgsql-").into_iter().map(|version| version.join("bin")));
+    found.extend(
+        versions_in("/usr/lib/postgresql", "")
+            .into_iter()
+            .map(|version| version.join("bin")),
+    );
+    found.extend(
+        versions_in("/usr", "pgsql-")
+            .into_iter()
+            .map(|version| version.join("bin")),
+    );
     for cellar in ["/opt/homebrew/opt", "/usr/local/opt"] {
-        found.extend(versions_in(cellar, "postgresql@").into_iter().map(|version| version.join("bin")));
+        found.extend(
+            versions_in(cellar, "postgresql@")
+                .into_iter()
+                .map(|version| version.join("bin")),
+        );
     }
     // Resolve links, because initdb looks for the other programs beside itself.
     let path = search_path();
-    let linked = env::split_paths(&path).filter_map(|directory| directory.join("initdb").canonicalize().ok());
+    let linked = env::split_paths(&path)
+        .filter_map(|directory| directory.join("initdb").canonicalize().ok());
     found.extend(linked.filter_map(|program| program.parent().map(Path::to_path_buf)));
     found
 }
@@ -387,7 +489,11 @@ pub fn unprivileged_user() -> Option<(u32, u32)> {
         return None;
     }
     let number = |user: &str| Some((id(&["-u", user])?, id(&["-g", user])?));
-    Some(number("postgres").or_else(|| number("nobody")).expect("a system has a user postgres or nobody"))
+    Some(
+        number("postgres")
+            .or_else(|| number("nobody"))
+            .expect("a system has a user postgres or nobody"),
+    )
 }
 
 /// The number that `id` prints.

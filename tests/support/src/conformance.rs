@@ -3,7 +3,9 @@
 
 use chrono::TimeDelta;
 use order_service::connectors::mapping::Source;
-use order_service::connectors::{Failure, Gateway, Gateways, Listed, Listing, MessageType, Outgoing, Receipt};
+use order_service::connectors::{
+    Failure, Gateway, Gateways, Listed, Listing, MessageType, Outgoing, Receipt,
+};
 use order_service::db;
 use order_service::store::connection::Connection;
 use serde_json::json;
@@ -33,17 +35,24 @@ impl Trial<'_> {
             | MessageType::OrderReopened
             | MessageType::OrderAmended => (
                 "order",
-                format!(r#""order":{{"customerId":"cus_1","items":[{{"sku":"{sku}","qty":2}}],"currency":"EUR"}}"#),
+                format!(
+                    r#""order":{{"customerId":"cus_1","items":[{{"sku":"{sku}","qty":2}}],"currency":"EUR"}}"#
+                ),
             ),
-            MessageType::OrderSettled => ("settlement", r#""settlement":{"invoices":true,"figures":"0"}"#.to_owned()),
+            MessageType::OrderSettled => (
+                "settlement",
+                r#""settlement":{"invoices":true,"figures":"0"}"#.to_owned(),
+            ),
             MessageType::OrderCancelled => ("cancel", r#""reason":"no longer wanted""#.to_owned()),
             MessageType::PaymentReceived => (
                 "payment",
-                r#""payment":{"paymentId":"pay_1","amount":"19","currency":"EUR","method":"card"}"#.to_owned(),
+                r#""payment":{"paymentId":"pay_1","amount":"19","currency":"EUR","method":"card"}"#
+                    .to_owned(),
             ),
             MessageType::RefundCreated | MessageType::RefundWithdrawn => (
                 "refund",
-                r#""refund":{"refundId":"ref_1","orderId":"ord_1","amount":"19","currency":"EUR"}"#.to_owned(),
+                r#""refund":{"refundId":"ref_1","orderId":"ord_1","amount":"19","currency":"EUR"}"#
+                    .to_owned(),
             ),
         };
         let payload = format!(
@@ -62,31 +71,67 @@ impl Trial<'_> {
 /// Runs the suite, and panics at the first violation. Returns the number of orders created.
 pub async fn check_conformance(gateway: &dyn Gateway, trial: &Trial<'_>) -> usize {
     let kind = trial.kind;
-    gateway.ping(trial.now).await.unwrap_or_else(|failure| panic!("{kind}: {failure}"));
+    gateway
+        .ping(trial.now)
+        .await
+        .unwrap_or_else(|failure| panic!("{kind}: {failure}"));
     let order = trial.delivery(MessageType::OrderCreated, 1);
-    assert_eq!(gateway.find(&order).await, Ok(None), "{kind}: nothing is there yet");
-    let nothing = gateway.send(&trial.delivery(MessageType::OrderCancelled, 9)).await;
-    assert!([Ok(Receipt::NOTHING_TO_CANCEL), Ok(Receipt::CANCELLED)].contains(&nothing), "{kind}: {nothing:?}");
+    assert_eq!(
+        gateway.find(&order).await,
+        Ok(None),
+        "{kind}: nothing is there yet"
+    );
+    let nothing = gateway
+        .send(&trial.delivery(MessageType::OrderCancelled, 9))
+        .await;
+    assert!(
+        [Ok(Receipt::NOTHING_TO_CANCEL), Ok(Receipt::CANCELLED)].contains(&nothing),
+        "{kind}: {nothing:?}"
+    );
 
     let first = gateway.send(&order).await.expect(kind);
-    assert!(!first.before && first.erp_reference.is_some(), "{kind}: {first:?}");
+    assert!(
+        !first.before && first.erp_reference.is_some(),
+        "{kind}: {first:?}"
+    );
     let again = gateway.send(&order).await.expect(kind);
     assert!(again.before, "{kind}: no duplicate is created");
     let found = gateway.find(&order).await.expect(kind).expect(kind);
-    assert!(found.before && found.erp_reference == first.erp_reference, "{kind}: {found:?}");
-    assert_eq!(gateway.find(&trial.delivery(MessageType::OrderCreated, 2)).await, Ok(None), "{kind}: another order");
+    assert!(
+        found.before && found.erp_reference == first.erp_reference,
+        "{kind}: {found:?}"
+    );
+    assert_eq!(
+        gateway
+            .find(&trial.delivery(MessageType::OrderCreated, 2))
+            .await,
+        Ok(None),
+        "{kind}: another order"
+    );
 
     let payment = trial.delivery(MessageType::PaymentReceived, 1);
     gateway.send(&payment).await.expect(kind);
     gateway.send(&payment).await.expect(kind);
     let cancel = trial.delivery(MessageType::OrderCancelled, 1);
-    assert_eq!(gateway.send(&cancel).await, Ok(Receipt::CANCELLED), "{kind}");
-    assert_eq!(gateway.send(&cancel).await, Ok(Receipt::CANCELLED_BEFORE), "{kind}");
+    assert_eq!(
+        gateway.send(&cancel).await,
+        Ok(Receipt::CANCELLED),
+        "{kind}"
+    );
+    assert_eq!(
+        gateway.send(&cancel).await,
+        Ok(Receipt::CANCELLED_BEFORE),
+        "{kind}"
+    );
 
     let other = trial.delivery(MessageType::OrderCreated, 2);
     gateway.send(&other).await.expect(kind);
     let named = gateway.advance(&other).await.expect(kind);
-    assert_eq!(gateway.advance(&other).await, Ok(named), "{kind}: advancing is idempotent");
+    assert_eq!(
+        gateway.advance(&other).await,
+        Ok(named),
+        "{kind}: advancing is idempotent"
+    );
     lists(gateway, trial).await;
     2
 }
@@ -95,35 +140,79 @@ pub async fn check_conformance(gateway: &dyn Gateway, trial: &Trial<'_>) -> usiz
 /// found, and the mapped order arrives and has a page. Creates one order.
 pub async fn check_mappings(gateways: &Gateways, connection: &Connection, trial: &Trial<'_>) {
     let (source, reference) = (Source::Sku("NOT-IN-THE-ERP".to_owned()), trial.reference(1));
-    let order = Trial { sku: "NOT-IN-THE-ERP", ..*trial }.delivery(MessageType::OrderCreated, 1);
+    let order = Trial {
+        sku: "NOT-IN-THE-ERP",
+        ..*trial
+    }
+    .delivery(MessageType::OrderCreated, 1);
     let gateway = gateways.open(connection).expect(trial.kind);
     let rejection = gateway.send(&order).await;
-    assert!(matches!(&rejection, Err(Failure::Unmapped { missing, .. }) if *missing == source), "{rejection:?}");
+    assert!(
+        matches!(&rejection, Err(Failure::Unmapped { missing, .. }) if *missing == source),
+        "{rejection:?}"
+    );
     assert_eq!(gateway.link(&reference).await, Ok(None));
 
-    let found = gateway.candidates(&source, &trial.sku.to_lowercase()).await.expect(trial.kind);
-    assert_eq!(found.iter().map(|product| product.target.as_str()).collect::<Vec<_>>(), [trial.sku]);
-    let by_name = gateway.candidates(&source, &found[0].name).await.expect(trial.kind);
+    let found = gateway
+        .candidates(&source, &trial.sku.to_lowercase())
+        .await
+        .expect(trial.kind);
+    assert_eq!(
+        found
+            .iter()
+            .map(|product| product.target.as_str())
+            .collect::<Vec<_>>(),
+        [trial.sku]
+    );
+    let by_name = gateway
+        .candidates(&source, &found[0].name)
+        .await
+        .expect(trial.kind);
     assert!(by_name.contains(&found[0]), "{by_name:?}");
-    let taxes = gateway.candidates(&Source::Tax("19".to_owned()), "").await.expect(trial.kind);
+    let taxes = gateway
+        .candidates(&Source::Tax("19".to_owned()), "")
+        .await
+        .expect(trial.kind);
     assert!(!taxes.is_empty(), "{}: it has a tax of 19 %", trial.kind);
 
     let mappings = json!({ source.to_string(): trial.sku }).to_string();
-    let gateway = gateways.open(&Connection { mappings, ..connection.clone() }).expect(trial.kind);
+    let gateway = gateways
+        .open(&Connection {
+            mappings,
+            ..connection.clone()
+        })
+        .expect(trial.kind);
     gateway.send(&order).await.expect(trial.kind);
-    let page = gateway.link(&reference).await.expect(trial.kind).expect("the order has a page");
+    let page = gateway
+        .link(&reference)
+        .await
+        .expect(trial.kind)
+        .expect("the order has a page");
     // Odoo 17 names the model in a parameter.
-    assert!(["/sale.", "&model=sale."].iter().any(|model| page.as_str().contains(model)), "{page}");
+    assert!(
+        ["/sale.", "&model=sale."]
+            .iter()
+            .any(|model| page.as_str().contains(model)),
+        "{page}"
+    );
 }
 
 /// If the ERP can list orders, each of ours appears exactly once across the pages.
 async fn lists(gateway: &dyn Gateway, trial: &Trial<'_>) {
     let (mut ours, mut after): (Vec<Listed>, Option<String>) = (Vec::new(), None);
     loop {
-        match gateway.list(trial.since, after.as_deref()).await.expect(trial.kind) {
+        match gateway
+            .list(trial.since, after.as_deref())
+            .await
+            .expect(trial.kind)
+        {
             Listing::CannotList => return,
             Listing::Page { orders, next } => {
-                ours.extend(orders.into_iter().filter(|order| order.reference.starts_with(trial.prefix)));
+                ours.extend(
+                    orders
+                        .into_iter()
+                        .filter(|order| order.reference.starts_with(trial.prefix)),
+                );
                 match next {
                     None => break,
                     next => after = next,
@@ -131,29 +220,52 @@ async fn lists(gateway: &dyn Gateway, trial: &Trial<'_>) {
             }
         }
     }
-    let seen: Vec<(String, bool)> = ours.iter().map(|order| (order.reference.clone(), order.cancelled)).collect();
-    assert_eq!(seen, [(trial.reference(1), true), (trial.reference(2), false)], "{}", trial.kind);
+    let seen: Vec<(String, bool)> = ours
+        .iter()
+        .map(|order| (order.reference.clone(), order.cancelled))
+        .collect();
+    assert_eq!(
+        seen,
+        [(trial.reference(1), true), (trial.reference(2), false)],
+        "{}",
+        trial.kind
+    );
 }
 
 /// Sends four payments to an ERP that stores them as notes, then the first again under new ids, as
 /// after a restore.
 pub async fn check_payment_notes(gateway: &dyn Gateway, trial: &Trial<'_>) {
-    gateway.send(&trial.delivery(MessageType::OrderCreated, 1)).await.expect(trial.kind);
+    gateway
+        .send(&trial.delivery(MessageType::OrderCreated, 1))
+        .await
+        .expect(trial.kind);
     let (first, like_it) = (r#","reference":"<pi_12""#, r#","reference":"<pi_1""#);
     for (id, reference) in [first, like_it, "", "", first].into_iter().enumerate() {
         let payload = trial.delivery(MessageType::PaymentReceived, 1).payload;
         let payload = payload.replace(r#""pay_1""#, &format!(r#""pay_{id}"{reference}"#));
-        let payment = Outgoing::new(&format!("msg_{id}"), &payload, 1, trial.now).expect("it can be read");
-        assert_eq!(gateway.send(&payment).await.expect(trial.kind).before, id == 4, "{}: {id}", trial.kind);
+        let payment =
+            Outgoing::new(&format!("msg_{id}"), &payload, 1, trial.now).expect("it can be read");
+        assert_eq!(
+            gateway.send(&payment).await.expect(trial.kind).before,
+            id == 4,
+            "{}: {id}",
+            trial.kind
+        );
     }
 }
 
 /// Sends payments by `method` for two orders; the ERP stores four. A payment older than a restore
 /// may already exist there under another reference, so it must fail with a conflict.
 pub async fn check_payments_after_restore(gateway: &dyn Gateway, trial: &Trial<'_>, method: &str) {
-    let (before, after) = (trial.now - TimeDelta::days(1), trial.now + TimeDelta::days(1));
+    let (before, after) = (
+        trial.now - TimeDelta::days(1),
+        trial.now + TimeDelta::days(1),
+    );
     for order in [1, 2] {
-        gateway.send(&trial.delivery(MessageType::OrderCreated, order)).await.expect(trial.kind);
+        gateway
+            .send(&trial.delivery(MessageType::OrderCreated, order))
+            .await
+            .expect(trial.kind);
     }
     let cases = [
         // The last field: whether the ERP already had it. `None` expects a conflict.
@@ -169,9 +281,22 @@ pub async fn check_payments_after_restore(gateway: &dyn Gateway, trial: &Trial<'
             "reference": reference, "paidAt": db::rfc3339(paid_at)});
         let payload = json!({"type": "payment.received", "reference": trial.reference(order), "payment": payment});
         let message = Outgoing::new(&format!("msg_{id}"), &payload.to_string(), 1, trial.now);
-        match gateway.send(&Outgoing { restored_at, ..message.expect("it can be read") }).await {
-            Err(Failure::Conflict(why)) if was_there.is_none() => assert!(why.contains("restore"), "{why}"),
-            result => assert_eq!(Some(result.expect(trial.kind).before), was_there, "{}: {id}", trial.kind),
+        match gateway
+            .send(&Outgoing {
+                restored_at,
+                ..message.expect("it can be read")
+            })
+            .await
+        {
+            Err(Failure::Conflict(why)) if was_there.is_none() => {
+                assert!(why.contains("restore"), "{why}")
+            }
+            result => assert_eq!(
+                Some(result.expect(trial.kind).before),
+                was_there,
+                "{}: {id}",
+                trial.kind
+            ),
         }
     }
 }

@@ -28,7 +28,8 @@ use super::settings::config;
 /// A migrated SQLite file. Copying it is much faster than running the migrations for every test.
 static SQLITE_TEMPLATE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let database = Database::sqlite();
-    migrate(&config(database.url(), &[]).database).expect("the migrations apply to an empty database");
+    migrate(&config(database.url(), &[]).database)
+        .expect("the migrations apply to an empty database");
     database.execute("PRAGMA wal_checkpoint(TRUNCATE)");
     fs::read(sqlite_path(database.url())).expect("the migrations created the file")
 });
@@ -63,8 +64,13 @@ impl Database {
             Dialect::Sqlite => {
                 let database = Self::sqlite();
                 // Readable only by its owner, like a file that the service creates.
-                let file = File::options().write(true).create_new(true).mode(0o600).open(sqlite_path(database.url()));
-                file.and_then(|mut file| file.write_all(&SQLITE_TEMPLATE)).expect("the directory is writable");
+                let file = File::options()
+                    .write(true)
+                    .create_new(true)
+                    .mode(0o600)
+                    .open(sqlite_path(database.url()));
+                file.and_then(|mut file| file.write_all(&SQLITE_TEMPLATE))
+                    .expect("the directory is writable");
                 database
             }
             Dialect::Postgres => Self::postgres(Cluster::shared().clone_template()),
@@ -81,15 +87,21 @@ impl Database {
 
     /// An empty PostgreSQL database with this encoding.
     pub fn encoded(encoding: &str) -> Self {
-        Self::postgres(Cluster::shared().create(&format!("TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'")))
+        Self::postgres(Cluster::shared().create(&format!(
+            "TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'"
+        )))
     }
 
     fn sqlite() -> Self {
-        let directory =
-            tempfile::Builder::new().prefix("orders-sqlite-").tempdir().expect("a directory for the database");
+        let directory = tempfile::Builder::new()
+            .prefix("orders-sqlite-")
+            .tempdir()
+            .expect("a directory for the database");
         Self {
             url: format!("sqlite://{}", directory.path().join("orders.db").display()),
-            place: Place::Sqlite { _directory: Some(directory) },
+            place: Place::Sqlite {
+                _directory: Some(directory),
+            },
             observer: Mutex::default(),
         }
     }
@@ -109,7 +121,11 @@ impl Database {
         } else {
             Place::Postgres { name: None }
         };
-        Self { url: url.to_owned(), place, observer: Mutex::default() }
+        Self {
+            url: url.to_owned(),
+            place,
+            observer: Mutex::default(),
+        }
     }
 
     /// SQLite or PostgreSQL.
@@ -137,9 +153,16 @@ impl Database {
             Place::Sqlite { .. } => sqlite_rows(&mut open_sqlite(&self.url), query),
             Place::Postgres { .. } => self
                 .on_postgres(|connection| {
-                    sql_query(format!("SELECT to_jsonb(row)::text AS json FROM ({query}) AS row")).load(connection)
+                    sql_query(format!(
+                        "SELECT to_jsonb(row)::text AS json FROM ({query}) AS row"
+                    ))
+                    .load(connection)
                 })
-                .map(|rows| rows.into_iter().map(|PostgresRow { json }| parse(&json)).collect()),
+                .map(|rows| {
+                    rows.into_iter()
+                        .map(|PostgresRow { json }| parse(&json))
+                        .collect()
+                }),
         };
         rows.unwrap_or_else(|error| panic!("{query}: {error}"))
     }
@@ -158,7 +181,9 @@ impl Database {
     pub fn execute(&self, statements: &str) {
         let done = match &self.place {
             Place::Sqlite { .. } => open_sqlite(&self.url).batch_execute(statements),
-            Place::Postgres { .. } => self.on_postgres(|connection| connection.batch_execute(statements)),
+            Place::Postgres { .. } => {
+                self.on_postgres(|connection| connection.batch_execute(statements))
+            }
         };
         done.unwrap_or_else(|error| panic!("{statements}: {error}"));
     }
@@ -177,7 +202,10 @@ impl Drop for Database {
         if let Place::Postgres { name: Some(name) } = &self.place {
             let dropped = Cluster::shared().drop_database(name);
             // A second panic would abort the test run and hide the first.
-            assert!(dropped.is_ok() || std::thread::panicking(), "{name}: {dropped:?}");
+            assert!(
+                dropped.is_ok() || std::thread::panicking(),
+                "{name}: {dropped:?}"
+            );
         }
     }
 }
@@ -197,8 +225,9 @@ where
     SqlLiteral<(Text, Text)>: LoadQuery<'static, C, (String, String)>,
     SqlLiteral<Text>: LoadQuery<'static, C, String>,
 {
-    let tables: Vec<(String, String)> =
-        sql::<(Text, Text)>(tables).load(connection).expect("the catalogue is readable");
+    let tables: Vec<(String, String)> = sql::<(Text, Text)>(tables)
+        .load(connection)
+        .expect("the catalogue is readable");
     let mut contents = BTreeMap::new();
     for (table, row) in tables {
         let rows = sql::<Text>(&format!("SELECT {row} FROM {table} ORDER BY 1")).load(connection);
@@ -211,7 +240,10 @@ where
 /// The rows of a query on any SQLite file, as JSON objects.
 pub fn sqlite_rows(connection: &mut SqliteConnection, query: &str) -> QueryResult<Vec<Value>> {
     let rows = sql_query(query).load(connection)?;
-    Ok(rows.into_iter().map(|SqliteRow(row)| Value::Object(row)).collect())
+    Ok(rows
+        .into_iter()
+        .map(|SqliteRow(row)| Value::Object(row))
+        .collect())
 }
 
 fn sqlite_path(url: &str) -> &str {
@@ -219,8 +251,11 @@ fn sqlite_path(url: &str) -> &str {
 }
 
 fn open_sqlite(url: &str) -> SqliteConnection {
-    let mut connection = SqliteConnection::establish(sqlite_path(url)).expect("the file of the test opens");
-    connection.batch_execute("PRAGMA busy_timeout = 10000").expect("SQLite knows this setting");
+    let mut connection =
+        SqliteConnection::establish(sqlite_path(url)).expect("the file of the test opens");
+    connection
+        .batch_execute("PRAGMA busy_timeout = 10000")
+        .expect("SQLite knows this setting");
     connection
 }
 
@@ -259,7 +294,9 @@ fn sqlite_value<'a>(field: &impl Field<'a, Sqlite>) -> deserialize::Result<Value
         Some(SqliteType::Long | SqliteType::Integer | SqliteType::SmallInt) => {
             <i64 as FromSql<BigInt, Sqlite>>::from_sql(value)?.into()
         }
-        Some(SqliteType::Double | SqliteType::Float) => <f64 as FromSql<Double, Sqlite>>::from_sql(value)?.into(),
+        Some(SqliteType::Double | SqliteType::Float) => {
+            <f64 as FromSql<Double, Sqlite>>::from_sql(value)?.into()
+        }
         Some(SqliteType::Binary) => {
             let bytes = <Vec<u8> as FromSql<Binary, Sqlite>>::from_sql(value)?;
             format!("\\x{}", hex::encode(bytes)).into()

@@ -75,7 +75,10 @@ impl Request {
     /// The value of a header. Panics if it is absent.
     pub fn header(&self, name: &str) -> &str {
         let prefix = format!("{name}: ");
-        let found = self.headers.iter().find_map(|line| line.strip_prefix(&prefix));
+        let found = self
+            .headers
+            .iter()
+            .find_map(|line| line.strip_prefix(&prefix));
         found.unwrap_or_else(|| panic!("{name} is not among {:?}", self.headers))
     }
 }
@@ -117,7 +120,9 @@ impl State {
     fn wait_for_release(&self) {
         let inner = self.lock();
         let before = inner.released;
-        let waited = self.changed.wait_while(inner, |inner| inner.released == before);
+        let waited = self
+            .changed
+            .wait_while(inner, |inner| inner.released == before);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
     }
 }
@@ -154,7 +159,12 @@ impl FakeErp {
                 thread::spawn(move || handle_connection(&state, stream, tls));
             }
         });
-        Self { scheme, address, state, listening: Some(listening) }
+        Self {
+            scheme,
+            address,
+            state,
+            listening: Some(listening),
+        }
     }
 
     /// The webhook URL.
@@ -189,7 +199,9 @@ impl FakeErp {
 
     /// Responds with 401 to every request, including lookups, that is not signed with this secret.
     pub fn verify(&self, secret: &str) {
-        let secret = STANDARD.decode(secret.trim_start_matches("whsec_")).expect("the secret of a test is Base64");
+        let secret = STANDARD
+            .decode(secret.trim_start_matches("whsec_"))
+            .expect("the secret of a test is Base64");
         self.state.lock().secret = Some(secret);
     }
 
@@ -201,17 +213,32 @@ impl FakeErp {
 
     /// The requests received with this method.
     pub fn requests(&self, method: &str) -> Vec<Request> {
-        self.state.lock().requests.iter().filter(|request| request.method == method).cloned().collect()
+        self.state
+            .lock()
+            .requests
+            .iter()
+            .filter(|request| request.method == method)
+            .cloned()
+            .collect()
     }
 
     /// Waits until `count` messages have arrived.
     pub fn wait_for_posts(&self, count: usize) {
-        until(TIMEOUT, "the ERP has got the message", || self.requests("POST").len() >= count);
+        until(TIMEOUT, "the ERP has got the message", || {
+            self.requests("POST").len() >= count
+        });
     }
 
     /// The references of the created orders, including duplicates.
     pub fn orders(&self) -> Vec<String> {
-        self.state.lock().ledger.orders.iter().filter(|order| !order.is_empty()).cloned().collect()
+        self.state
+            .lock()
+            .ledger
+            .orders
+            .iter()
+            .filter(|order| !order.is_empty())
+            .cloned()
+            .collect()
     }
 
     /// Forgets an order, as after a restore from a backup. Other orders keep their numbers.
@@ -247,7 +274,10 @@ impl Drop for FakeErp {
         // Wakes the accepting thread, which closes the port.
         let _ = TcpStream::connect(self.address);
         let ended = self.listening.take().map(JoinHandle::join);
-        assert!(matches!(ended, Some(Ok(()))) || thread::panicking(), "the thread that listens does not panic");
+        assert!(
+            matches!(ended, Some(Ok(()))) || thread::panicking(),
+            "the thread that listens does not panic"
+        );
     }
 }
 
@@ -271,24 +301,52 @@ fn serve(state: &State, stream: &mut (impl Read + Write)) {
         inner.requests.push(request.clone());
         inner.in_flight += 1;
         inner.max_in_flight = inner.max_in_flight.max(inner.in_flight);
-        let marked = inner.always.clone().filter(|(mark, _)| request.method == "POST" && request.body.contains(mark));
-        let queue = if request.method == "POST" { &mut inner.posts } else { &mut inner.gets };
+        let marked = inner
+            .always
+            .clone()
+            .filter(|(mark, _)| request.method == "POST" && request.body.contains(mark));
+        let queue = if request.method == "POST" {
+            &mut inner.posts
+        } else {
+            &mut inner.gets
+        };
         marked.map(|(_, step)| step).or_else(|| queue.pop_front())
     };
-    let is_unsigned = state.lock().secret.as_ref().is_some_and(|secret| !is_signed(&request, secret));
-    let step = if is_unsigned { Step::Status(401) } else { step.unwrap_or(Step::Accept) };
+    let is_unsigned = state
+        .lock()
+        .secret
+        .as_ref()
+        .is_some_and(|secret| !is_signed(&request, secret));
+    let step = if is_unsigned {
+        Step::Status(401)
+    } else {
+        step.unwrap_or(Step::Accept)
+    };
     let response = act(state, &request, step);
     state.lock().in_flight -= 1;
     if let Some(response) = response {
-        let _ = stream.write_all(response.as_bytes()).and_then(|()| stream.flush());
+        let _ = stream
+            .write_all(response.as_bytes())
+            .and_then(|()| stream.flush());
     }
 }
 
 /// Checks the Standard Webhooks signature.
 fn is_signed(request: &Request, secret: &[u8]) -> bool {
-    let value = |name: &str| request.headers.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-    let named = (value("webhook-id"), value("webhook-timestamp"), value("webhook-signature"));
-    let (Some(id), Some(timestamp), Some(signature)) = named else { return false };
+    let value = |name: &str| {
+        request
+            .headers
+            .iter()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    };
+    let named = (
+        value("webhook-id"),
+        value("webhook-timestamp"),
+        value("webhook-signature"),
+    );
+    let (Some(id), Some(timestamp), Some(signature)) = named else {
+        return false;
+    };
     let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes a key of any length");
     mac.update(format!("{id}.{timestamp}.{}", request.body).as_bytes());
     let expected = format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()));
@@ -316,16 +374,36 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
             state.wait_for_release();
             Some(take(state, request))
         }
-        Step::Status(status) => Some(http_response(status, "", r#"{"message":"the ERP's own words"}"#)),
-        Step::Page(status) => Some(http_response(status, PAGE_HEADERS, "<!DOCTYPE html>\n<title>Log in</title>")),
+        Step::Status(status) => Some(http_response(
+            status,
+            "",
+            r#"{"message":"the ERP's own words"}"#,
+        )),
+        Step::Page(status) => Some(http_response(
+            status,
+            PAGE_HEADERS,
+            "<!DOCTYPE html>\n<title>Log in</title>",
+        )),
         Step::NoRoute(text) => Some(http_response(404, "", text)),
         Step::AcceptWith(text) => {
             take(state, request);
             // PHP's default content type.
-            Some(http_response(200, "content-type: text/html; charset=UTF-8\r\n", text))
+            Some(http_response(
+                200,
+                "content-type: text/html; charset=UTF-8\r\n",
+                text,
+            ))
         }
-        Step::Reject(message) => Some(http_response(422, "", &serde_json::json!({ "message": message }).to_string())),
-        Step::Busy(retry_after) => Some(http_response(503, &format!("retry-after: {retry_after}\r\n"), "")),
+        Step::Reject(message) => Some(http_response(
+            422,
+            "",
+            &serde_json::json!({ "message": message }).to_string(),
+        )),
+        Step::Busy(retry_after) => Some(http_response(
+            503,
+            &format!("retry-after: {retry_after}\r\n"),
+            "",
+        )),
         Step::AcceptThenGarbage => {
             take(state, request);
             Some("\u{1}\u{2}this is no HTTP\r\n\r\n".to_owned())
@@ -335,12 +413,19 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
 
 fn take(state: &State, request: &Request) -> String {
     let ledger = &mut state.lock().ledger;
-    if request.method == "GET" { ledger.look_up(request) } else { ledger.accept(request) }
+    if request.method == "GET" {
+        ledger.look_up(request)
+    } else {
+        ledger.accept(request)
+    }
 }
 
 /// Builds a response.
 pub fn http_response(status: u16, headers: &str, body: &str) -> String {
-    format!("HTTP/1.1 {status} X\r\n{headers}content-length: {}\r\nconnection: close\r\n\r\n{body}", body.len())
+    format!(
+        "HTTP/1.1 {status} X\r\n{headers}content-length: {}\r\nconnection: close\r\n\r\n{body}",
+        body.len()
+    )
 }
 
 /// Reads a request. `None` if the client disconnected.
@@ -360,8 +445,16 @@ pub fn read(stream: &mut impl Read) -> Option<Request> {
     let first = lines.remove(0);
     let mut parts = first.split(' ').map(str::to_owned);
     let (method, path) = (parts.next()?, parts.next()?);
-    let length = lines.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+    let length = lines
+        .iter()
+        .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+        .unwrap_or(0);
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
-    Some(Request { method, path, headers: lines, body: String::from_utf8(body).ok()? })
+    Some(Request {
+        method,
+        path,
+        headers: lines,
+        body: String::from_utf8(body).ok()?,
+    })
 }

@@ -10,13 +10,19 @@ impl Head {
     /// A request with `Connection: close`.
     pub fn new(method: &str, path: &str) -> Self {
         let line = format!("{method} {path} HTTP/1.1");
-        Self(vec![line.into_bytes(), b"Host: localhost".to_vec(), b"Connection: close".to_vec()])
+        Self(vec![
+            line.into_bytes(),
+            b"Host: localhost".to_vec(),
+            b"Connection: close".to_vec(),
+        ])
     }
 
     /// A JSON `POST` with the caller's API key, but no idempotency key or body yet.
     pub fn command(caller: &Caller, path: &str) -> Self {
         let api_key = caller.api_key().expect("a client has an API key");
-        Self::new("POST", path).line(format!("Authorization: Bearer {api_key}")).line("Content-Type: application/json")
+        Self::new("POST", path)
+            .line(format!("Authorization: Bearer {api_key}"))
+            .line("Content-Type: application/json")
     }
 
     /// Adds a header line.

@@ -47,17 +47,26 @@ pub struct Response {
 impl Caller {
     /// A client of the service at this address. It follows no redirects.
     pub fn new(address: SocketAddr, api_key: Option<String>) -> Self {
-        Self { base: format!("http://{address}"), api_key }
+        Self {
+            base: format!("http://{address}"),
+            api_key,
+        }
     }
 
     /// The same client with another API key, or none.
     pub fn with_api_key(&self, api_key: Option<String>) -> Self {
-        Self { api_key, ..self.clone() }
+        Self {
+            api_key,
+            ..self.clone()
+        }
     }
 
     /// The same client at another server.
     pub fn at(&self, address: SocketAddr) -> Self {
-        Self { base: format!("http://{address}"), ..self.clone() }
+        Self {
+            base: format!("http://{address}"),
+            ..self.clone()
+        }
     }
 
     /// The service's base URL.
@@ -80,8 +89,16 @@ impl Caller {
     }
 
     /// Starts a request with an idempotency key and a JSON body.
-    pub fn command(&self, method: Method, path: &str, idempotency_key: &str, body: &Value) -> RequestBuilder {
-        self.request(method, path).header("Idempotency-Key", idempotency_key).json(body)
+    pub fn command(
+        &self,
+        method: Method,
+        path: &str,
+        idempotency_key: &str,
+        body: &Value,
+    ) -> RequestBuilder {
+        self.request(method, path)
+            .header("Idempotency-Key", idempotency_key)
+            .json(body)
     }
 
     /// Sends a command: `POST` with an idempotency key and a JSON body.
@@ -90,9 +107,21 @@ impl Caller {
     }
 
     /// Like [`Caller::post`], with these bytes as the JSON body.
-    pub async fn post_bytes(&self, path: &str, idempotency_key: &str, body: impl Into<Vec<u8>>) -> Response {
-        let request = self.request(Method::POST, path).header("Idempotency-Key", idempotency_key);
-        send(request.header("Content-Type", "application/json").body(body.into())).await
+    pub async fn post_bytes(
+        &self,
+        path: &str,
+        idempotency_key: &str,
+        body: impl Into<Vec<u8>>,
+    ) -> Response {
+        let request = self
+            .request(Method::POST, path)
+            .header("Idempotency-Key", idempotency_key);
+        send(
+            request
+                .header("Content-Type", "application/json")
+                .body(body.into()),
+        )
+        .await
     }
 
     /// Sends a `GET`.
@@ -103,27 +132,46 @@ impl Caller {
 
 /// Sends a request and reads the response. Panics on a transport error, never on a status.
 pub async fn send(request: RequestBuilder) -> Response {
-    let response = request.send().await.unwrap_or_else(|error| panic!("the request failed: {error:?}"));
+    let response = request
+        .send()
+        .await
+        .unwrap_or_else(|error| panic!("the request failed: {error:?}"));
     let status = response.status();
     let mut headers = response.headers().clone();
     in_order(&mut headers);
-    let body = response.bytes().await.unwrap_or_else(|error| panic!("the body arrives whole: {error:?}")).to_vec();
-    Response { status, headers, body }
+    let body = response
+        .bytes()
+        .await
+        .unwrap_or_else(|error| panic!("the body arrives whole: {error:?}"))
+        .to_vec();
+    Response {
+        status,
+        headers,
+        body,
+    }
 }
 
 /// Sorts the exposed CORS headers, whose order differs between workers.
 fn in_order(headers: &mut HeaderMap) {
     if let Some(exposed) = headers.get_mut(ACCESS_CONTROL_EXPOSE_HEADERS) {
-        let mut names: Vec<&str> = exposed.to_str().expect("our headers are ASCII").split(", ").collect();
+        let mut names: Vec<&str> = exposed
+            .to_str()
+            .expect("our headers are ASCII")
+            .split(", ")
+            .collect();
         names.sort_unstable();
-        *exposed = names.join(", ").parse().expect("the same characters are a header again");
+        *exposed = names
+            .join(", ")
+            .parse()
+            .expect("the same characters are a header again");
     }
 }
 
 impl Response {
     /// The body as JSON.
     pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
+        serde_json::from_slice(&self.body)
+            .unwrap_or_else(|error| panic!("{error}: {}", self.text()))
     }
 
     /// The body as text.
@@ -150,7 +198,15 @@ impl Response {
     /// The `error` code of a problem response. Panics on any other response.
     #[track_caller]
     pub fn error(&self) -> String {
-        assert_eq!(self.header("content-type"), Some("application/problem+json"), "{}", self.text());
-        self.json()["error"].as_str().expect("a problem has a code").to_owned()
+        assert_eq!(
+            self.header("content-type"),
+            Some("application/problem+json"),
+            "{}",
+            self.text()
+        );
+        self.json()["error"]
+            .as_str()
+            .expect("a problem has a code")
+            .to_owned()
     }
 }

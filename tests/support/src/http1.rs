@@ -54,7 +54,10 @@ impl Message {
 
 fn header(head: &str, name: &str) -> Option<String> {
     let lines = head.lines().filter_map(|line| line.split_once(':'));
-    lines.filter(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim().to_owned()).next()
+    lines
+        .filter(|(found, _)| found.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value.trim().to_owned())
+        .next()
 }
 
 /// Builds a request with `Connection: close`.
@@ -65,7 +68,11 @@ pub fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -
     }
     if method != "GET" {
         let length = body.len().to_string();
-        text.extend(["Content-Type: application/json\r\nContent-Length: ", &length, "\r\n"]);
+        text.extend([
+            "Content-Type: application/json\r\nContent-Length: ",
+            &length,
+            "\r\n",
+        ]);
     }
     text += "\r\n";
     text += body;
@@ -81,7 +88,9 @@ pub fn read(stream: &mut TcpStream, timeout: Duration) -> Option<Message> {
         if let Some(message) = whole(&bytes) {
             return Some(message);
         }
-        let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())?;
+        let left = deadline
+            .checked_duration_since(Instant::now())
+            .filter(|left| !left.is_zero())?;
         stream.set_read_timeout(Some(left)).ok()?;
         match stream.read(&mut block) {
             Ok(count) if count > 0 => bytes.extend_from_slice(&block[..count]),
@@ -94,9 +103,13 @@ pub fn read(stream: &mut TcpStream, timeout: Duration) -> Option<Message> {
 fn whole(bytes: &[u8]) -> Option<Message> {
     let body_begins = bytes.windows(4).position(|four| four == b"\r\n\r\n")? + 4;
     let head = String::from_utf8_lossy(&bytes[..body_begins]).into_owned();
-    let length: Option<usize> = header(&head, "content-length").and_then(|length| length.parse().ok());
+    let length: Option<usize> =
+        header(&head, "content-length").and_then(|length| length.parse().ok());
     let end = length.map_or(bytes.len(), |length| body_begins + length);
-    (bytes.len() >= end).then(|| Message { bytes: bytes[..end].to_vec(), body_begins })
+    (bytes.len() >= end).then(|| Message {
+        bytes: bytes[..end].to_vec(),
+        body_begins,
+    })
 }
 
 /// Opens a connection.

@@ -76,11 +76,21 @@ impl LossyProxy {
     /// Starts a proxy that distributes requests over several servers.
     pub fn round_robin(servers: Vec<SocketAddr>) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-        let address = listener.local_addr().expect("a bound listener has an address");
-        let shared = Arc::new(Shared { servers, state: Mutex::default(), changed: Condvar::new() });
+        let address = listener
+            .local_addr()
+            .expect("a bound listener has an address");
+        let shared = Arc::new(Shared {
+            servers,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        });
         let accepting = Arc::clone(&shared);
         thread::spawn(move || {
-            for client in listener.incoming().flatten().take_while(|_| !accepting.lock().closed) {
+            for client in listener
+                .incoming()
+                .flatten()
+                .take_while(|_| !accepting.lock().closed)
+            {
                 let shared = Arc::clone(&accepting);
                 thread::spawn(move || shared.serve(client));
             }
@@ -105,7 +115,10 @@ impl LossyProxy {
     }
 
     /// Lets `policy` choose the fault of every request that has no other.
-    pub fn set_policy(&self, policy: impl FnMut(&Message) -> Option<(NetworkFault, Rng)> + Send + 'static) {
+    pub fn set_policy(
+        &self,
+        policy: impl FnMut(&Message) -> Option<(NetworkFault, Rng)> + Send + 'static,
+    ) {
         self.shared.lock().policy = Some(Box::new(policy));
     }
 
@@ -125,12 +138,18 @@ impl LossyProxy {
 
     /// Waits until a request is held.
     pub async fn until_held(&self) {
-        eventually(TIMEOUT, "a held request", async || (self.shared.lock().held > 0).then_some(())).await;
+        eventually(TIMEOUT, "a held request", async || {
+            (self.shared.lock().held > 0).then_some(())
+        })
+        .await;
     }
 
     /// Waits until the server has finished all requests, including those whose client has left.
     pub async fn until_idle(&self) {
-        eventually(TIMEOUT, "all requests to end", async || (self.shared.lock().in_flight == 0).then_some(())).await;
+        eventually(TIMEOUT, "all requests to end", async || {
+            (self.shared.lock().in_flight == 0).then_some(())
+        })
+        .await;
     }
 
     /// The number of exchanges that ended with a fault.
@@ -145,7 +164,12 @@ impl LossyProxy {
 
     /// The number of `POST` requests whose request line contains `pattern`.
     pub fn posts(&self, pattern: &str) -> usize {
-        self.shared.lock().requests.iter().filter(|line| is_post(line, pattern)).count()
+        self.shared
+            .lock()
+            .requests
+            .iter()
+            .filter(|line| is_post(line, pattern))
+            .count()
     }
 }
 
@@ -164,7 +188,9 @@ impl Shared {
     }
 
     fn serve(&self, mut client: TcpStream) {
-        let Some(request) = http1::read(&mut client, TIMEOUT) else { return };
+        let Some(request) = http1::read(&mut client, TIMEOUT) else {
+            return;
+        };
         let line = request.head().lines().next().unwrap_or_default().to_owned();
 
         let mut state = self.lock();
@@ -172,8 +198,10 @@ impl Shared {
         state.requests.push(line.clone());
         state.in_flight += 1;
         state.held += usize::from(state.holds(&line));
-        let mut state =
-            self.changed.wait_while(state, |state| state.holds(&line)).unwrap_or_else(PoisonError::into_inner);
+        let mut state = self
+            .changed
+            .wait_while(state, |state| state.holds(&line))
+            .unwrap_or_else(PoisonError::into_inner);
         if state.closed {
             return;
         }
@@ -199,12 +227,18 @@ impl Shared {
 
 impl State {
     fn holds(&self, line: &str) -> bool {
-        self.hold_pattern.as_ref().is_some_and(|pattern| is_post(line, pattern))
+        self.hold_pattern
+            .as_ref()
+            .is_some_and(|pattern| is_post(line, pattern))
     }
 
     fn next_fault(&mut self, line: &str, request: &Message) -> Option<(NetworkFault, Rng)> {
-        let matches = |pattern: &mut String| is_post(line, pattern) || line.starts_with(pattern.as_str());
-        let lost = self.lose_pattern.take_if(matches).map(|_| NetworkFault::ResponseLost);
+        let matches =
+            |pattern: &mut String| is_post(line, pattern) || line.starts_with(pattern.as_str());
+        let lost = self
+            .lose_pattern
+            .take_if(matches)
+            .map(|_| NetworkFault::ResponseLost);
         match lost.or_else(|| self.script.pop_front()) {
             Some(fault) => Some((fault, Rng::with_seed(0))),
             None => self.policy.as_mut()?(request),
@@ -219,8 +253,13 @@ fn is_post(line: &str, pattern: &str) -> bool {
 /// Makes the server close the connection after its response, and tell the client so.
 fn with_connection_close(request: &Message) -> Vec<u8> {
     let head = request.head();
-    let is_kept = |line: &&str| !line.is_empty() && !line.to_ascii_lowercase().starts_with("connection:");
-    let lines: Vec<&str> = head.lines().filter(is_kept).chain(["Connection: close", "", ""]).collect();
+    let is_kept =
+        |line: &&str| !line.is_empty() && !line.to_ascii_lowercase().starts_with("connection:");
+    let lines: Vec<&str> = head
+        .lines()
+        .filter(is_kept)
+        .chain(["Connection: close", "", ""])
+        .collect();
     [lines.join("\r\n").as_bytes(), request.body_bytes()].concat()
 }
 
@@ -275,8 +314,13 @@ fn inject(
             forward(server, request);
             forward(server, request)
         }
-        NetworkFault::ErrorPage => {
-            Some(http_response(404, "content-type: text/html\r\nretry-after: 1\r\n", "<h1>Not here</h1>").into_bytes())
-        }
+        NetworkFault::ErrorPage => Some(
+            http_response(
+                404,
+                "content-type: text/html\r\nretry-after: 1\r\n",
+                "<h1>Not here</h1>",
+            )
+            .into_bytes(),
+        ),
     }
 }

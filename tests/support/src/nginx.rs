@@ -24,12 +24,19 @@ pub struct Nginx {
 impl Nginx {
     /// Starts it in front of these processes.
     pub fn start(services: &[SocketAddr]) -> Self {
-        let home = tempfile::Builder::new().prefix("orders-nginx-").tempdir().expect("a directory for nginx");
+        let home = tempfile::Builder::new()
+            .prefix("orders-nginx-")
+            .tempdir()
+            .expect("a directory for nginx");
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let redirect_address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let place = home.path().display().to_string();
         let file = home.path().join("nginx.conf");
-        fs::write(&file, configuration(&place, address, redirect_address, services)).expect("the directory is ours");
+        fs::write(
+            &file,
+            configuration(&place, address, redirect_address, services),
+        )
+        .expect("the directory is ours");
         let log = File::create(home.path().join("output")).expect("the directory is ours");
         let process = Command::new("nginx")
             .args(["-p", &place, "-c"])
@@ -39,7 +46,12 @@ impl Nginx {
             .stderr(log)
             .spawn()
             .expect("nginx is installed: `sh tests/tools/need-bench.sh`");
-        let mut nginx = Self { address, redirect_address, process, home };
+        let mut nginx = Self {
+            address,
+            redirect_address,
+            process,
+            home,
+        };
         until(LIMIT, "nginx listens", || {
             let exit = nginx.process.try_wait().expect("nginx is our child");
             assert!(exit.is_none(), "nginx has ended: {}", nginx.log());
@@ -65,7 +77,9 @@ impl Nginx {
 
     /// Its error log.
     pub fn log(&self) -> String {
-        ["output", "error.log"].map(|name| fs::read_to_string(self.home.path().join(name)).unwrap_or_default()).join("")
+        ["output", "error.log"]
+            .map(|name| fs::read_to_string(self.home.path().join(name)).unwrap_or_default())
+            .join("")
     }
 }
 
@@ -82,10 +96,16 @@ const SAMPLE: &str = include_str!("../../../deploy/nginx.conf");
 
 /// The sample with other addresses, without TLS, and as a single process. Its timeout is shorter
 /// than the shop's, so nginx retries first.
-fn configuration(home: &str, address: SocketAddr, redirect_address: SocketAddr, services: &[SocketAddr]) -> String {
+fn configuration(
+    home: &str,
+    address: SocketAddr,
+    redirect_address: SocketAddr,
+    services: &[SocketAddr],
+) -> String {
     let mut servers = String::new();
     for service in services {
-        write!(servers, "server {service} max_fails=0; ").expect("a text takes all that is written");
+        write!(servers, "server {service} max_fails=0; ")
+            .expect("a text takes all that is written");
     }
     let mut sample = SAMPLE.to_owned();
     for (from, to) in [
@@ -96,10 +116,16 @@ fn configuration(home: &str, address: SocketAddr, redirect_address: SocketAddr, 
         ("listen [::]:443 ssl;", ""),
         ("ssl_certificate /etc/ssl/orders.example.pem;", ""),
         ("ssl_certificate_key /etc/ssl/orders.example.key;", ""),
-        ("access_log syslog:server=unix:/dev/log,nohostname", &format!("access_log {home}/access.log")),
+        (
+            "access_log syslog:server=unix:/dev/log,nohostname",
+            &format!("access_log {home}/access.log"),
+        ),
         ("error_log syslog:server=unix:/dev/log,nohostname;", ""),
         ("proxy_connect_timeout 2s;", "proxy_connect_timeout 1s;"),
-        ("proxy_read_timeout 75s;", "proxy_read_timeout 600ms; proxy_next_upstream_tries 3;"),
+        (
+            "proxy_read_timeout 75s;",
+            "proxy_read_timeout 600ms; proxy_next_upstream_tries 3;",
+        ),
         (
             "proxy_next_upstream error timeout non_idempotent;",
             "proxy_next_upstream error timeout http_502 http_503 non_idempotent;",

@@ -152,25 +152,40 @@ impl Behaviour for Odoo {
 
     fn execute(&mut self, request: &Request) -> String {
         if request.header("content-type") != "application/json" {
-            return http_response(415, "content-type: text/html\r\n", "<title>415 Unsupported Media Type</title>");
+            return http_response(
+                415,
+                "content-type: text/html\r\n",
+                "<title>415 Unsupported Media Type</title>",
+            );
         }
         if request.path == "/web/webclient/version_info" {
             let version = json!({"jsonrpc": "2.0", "result": {"server_serie": self.version.unwrap_or("19.0")}});
             return http_response(200, JSON, &version.to_string());
         }
         if request.header("x-odoo-database") != "shop" {
-            return http_response(404, "content-type: text/html\r\n", "<title>404</title>No database is selected");
+            return http_response(
+                404,
+                "content-type: text/html\r\n",
+                "<title>404</title>No database is selected",
+            );
         }
-        let result = if request.header("authorization") == format!("bearer {}", super::relay::SECRET.1) {
-            self.call(&Self::name(request), &serde_json::from_str(&request.body).expect("JSON"))
-        } else {
-            Err(odoo_error(401, "werkzeug.exceptions.Unauthorized", "Invalid apikey"))
-        };
+        let result =
+            if request.header("authorization") == format!("bearer {}", super::relay::SECRET.1) {
+                self.call(
+                    &Self::name(request),
+                    &serde_json::from_str(&request.body).expect("JSON"),
+                )
+            } else {
+                Err(odoo_error(
+                    401,
+                    "werkzeug.exceptions.Unauthorized",
+                    "Invalid apikey",
+                ))
+            };
         match result {
             Ok(value) => http_response(200, &format!("{JSON}{}", self.headers), &value.to_string()),
             Err((status, name, message)) => {
-                let error =
-                    json!({"name": name, "message": message, "arguments": [], "context": {}, "debug": "Traceback"});
+                let error = json!({"name": name, "message": message, "arguments": [], "context": {}, "debug": "Traceback"});
                 http_response(status, JSON, &error.to_string())
             }
         }
@@ -184,12 +199,20 @@ impl Behaviour for Odoo {
         if name.ends_with("/load") {
             return http_response(200, JSON, &import_error(message).to_string());
         }
-        http_response(422, JSON, &json!({"name": "odoo.exceptions.UserError", "message": message}).to_string())
+        http_response(
+            422,
+            JSON,
+            &json!({"name": "odoo.exceptions.UserError", "message": message}).to_string(),
+        )
     }
 
     fn not_found() -> String {
         let text = "External ID not found in the system: order_service.x";
-        http_response(500, JSON, &json!({"name": "builtins.ValueError", "message": text}).to_string())
+        http_response(
+            500,
+            JSON,
+            &json!({"name": "builtins.ValueError", "message": text}).to_string(),
+        )
     }
 }
 
@@ -200,8 +223,9 @@ fn import_error(message: &str) -> Value {
 
 impl Odoo {
     fn call(&mut self, name: &str, sent: &Value) -> Result<Value, OdooError> {
-        let (model, method) =
-            name.split_once('/').ok_or_else(|| odoo_error(404, "werkzeug.exceptions.NotFound", "no route"))?;
+        let (model, method) = name
+            .split_once('/')
+            .ok_or_else(|| odoo_error(404, "werkzeug.exceptions.NotFound", "no route"))?;
         match method {
             "context_get" => Ok(json!({"lang": "en_US", "tz": false, "uid": 5})),
             "default_get" => Ok(json!({"company_id": 1})),
@@ -209,21 +233,31 @@ impl Odoo {
             "has_group" => Ok(json!(self.forbidden != Some("sales of others"))),
             "has_access" => Ok(json!(self.forbidden != Some(model))),
             _ if self.forbidden == Some(model)
-                || (self.forbidden == Some("stock.picking") && sent["specification"]["picking_ids"].is_object()) =>
+                || (self.forbidden == Some("stock.picking")
+                    && sent["specification"]["picking_ids"].is_object()) =>
             {
-                Err(odoo_error(403, "odoo.exceptions.AccessError", "You are not allowed."))
+                Err(odoo_error(
+                    403,
+                    "odoo.exceptions.AccessError",
+                    "You are not allowed.",
+                ))
             }
             "search_read"
-                if self
-                    .missing_field
-                    .is_some_and(|field| sent["fields"].to_string().contains(&format!("\"{field}\""))) =>
+                if self.missing_field.is_some_and(|field| {
+                    sent["fields"].to_string().contains(&format!("\"{field}\""))
+                }) =>
             {
                 Err(odoo_error(500, "builtins.ValueError", "Invalid field"))
             }
-            "search_read" => match self.forbidden.filter(|field| sent["fields"].to_string().contains(field)) {
-                Some(field) => {
-                    Err(odoo_error(403, "odoo.exceptions.AccessError", &format!("No rights on the field {field}")))
-                }
+            "search_read" => match self
+                .forbidden
+                .filter(|field| sent["fields"].to_string().contains(field))
+            {
+                Some(field) => Err(odoo_error(
+                    403,
+                    "odoo.exceptions.AccessError",
+                    &format!("No rights on the field {field}"),
+                )),
                 None => Ok(self.search(model, &sent["domain"])),
             },
             "check_object_reference" => self.cached_external_id(sent),
@@ -231,7 +265,11 @@ impl Odoo {
             "web_search_read" => Ok(self.read_nested(model, &sent["domain"])),
             "load" => self.load(model, sent),
             "read" | "action_post" if model == "account.payment" => {
-                let payment = self.payments.iter_mut().find(|one| one["id"] == sent["ids"][0]).expect("it is there");
+                let payment = self
+                    .payments
+                    .iter_mut()
+                    .find(|one| one["id"] == sent["ids"][0])
+                    .expect("it is there");
                 if method == "action_post" {
                     payment["state"] = json!("in_process");
                 }
@@ -239,11 +277,20 @@ impl Odoo {
             }
             "read" if model == "account.move" => {
                 let id = sent["ids"][0].clone();
-                Ok(self.credit_notes.iter().filter(|note| note["id"] == id).cloned().collect())
+                Ok(self
+                    .credit_notes
+                    .iter()
+                    .filter(|note| note["id"] == id)
+                    .cloned()
+                    .collect())
             }
             "button_cancel" => {
                 let ids = sent["ids"].as_array().expect("a button has records");
-                for note in self.credit_notes.iter_mut().filter(|note| ids.contains(&note["id"])) {
+                for note in self
+                    .credit_notes
+                    .iter_mut()
+                    .filter(|note| ids.contains(&note["id"]))
+                {
                     note["state"] = json!("cancel");
                 }
                 Ok(Value::Null)
@@ -253,18 +300,34 @@ impl Odoo {
             "read" | "web_read" => Ok(self.order(sent).map_or(json!([]), |order| json!([order]))),
             "action_confirm" | "action_cancel" => self.press(method, sent),
             "message_post" => {
-                assert_eq!(sent["body_is_html"], true, "else it escapes the text once more");
+                assert_eq!(
+                    sent["body_is_html"], true,
+                    "else it escapes the text once more"
+                );
                 self.notes.push(json!({"id": self.notes.len() + 1, "res_id": sent["ids"][0], "body": sent["body"]}));
                 Ok(json!([self.notes.len()]))
             }
-            _ => Err(odoo_error(404, "werkzeug.exceptions.NotFound", "no such method")),
+            _ => Err(odoo_error(
+                404,
+                "werkzeug.exceptions.NotFound",
+                "no such method",
+            )),
         }
     }
 
     fn fields(&self, sent: &Value) -> Value {
         let names = sent["allfields"].as_array().into_iter().flatten().map(text);
-        let describe = |name| if name == "product_uom_qty" { json!({"digits": [16, 3]}) } else { json!({}) };
-        names.filter(|name| self.missing_field != Some(name)).map(|name| (name, describe(name))).collect()
+        let describe = |name| {
+            if name == "product_uom_qty" {
+                json!({"digits": [16, 3]})
+            } else {
+                json!({})
+            }
+        };
+        names
+            .filter(|name| self.missing_field != Some(name))
+            .map(|name| (name, describe(name)))
+            .collect()
     }
 
     fn order(&mut self, sent: &Value) -> Option<&mut Value> {
@@ -305,31 +368,41 @@ impl Odoo {
         let holds = |row: &Value, condition: &Value| match (text(&condition[0]), &condition[2]) {
             ("default_code", Value::Array(codes)) => codes.contains(&row["default_code"]),
             ("name", part) if condition[1] == "ilike" => {
-                format!("{} {}", row["name"], row["default_code"]).to_lowercase().contains(&text(part).to_lowercase())
+                format!("{} {}", row["name"], row["default_code"])
+                    .to_lowercase()
+                    .contains(&text(part).to_lowercase())
             }
             ("origin", wanted) => row["sent"][0]["origin"] == *wanted,
-            ("ref", any) => any.as_array().is_some_and(|any| any.contains(&row["sent"][0]["ref"])),
+            ("ref", any) => any
+                .as_array()
+                .is_some_and(|any| any.contains(&row["sent"][0]["ref"])),
             ("invoice_origin", name) => row["sent"][0]["invoice_origin"] == *name,
             ("taxes_id", Value::Array(taxes)) => taxes.contains(&json!(14)),
             ("posted_before", wanted) => row["posted_before"] == *wanted,
             ("state", wanted) if wanted == "posted" => row["state"] == *wanted,
             ("res_id", id) => row["res_id"] == *id,
-            ("memo", start) => text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%')),
+            ("memo", start) => {
+                text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%'))
+            }
             ("body", part) => text(&row["body"]).contains(text(part)),
             _ => true,
         };
         let conditions = domain.as_array().cloned().unwrap_or_default();
         let rows = all.as_array().cloned().unwrap_or_default().into_iter();
-        rows.filter(|row| conditions.iter().all(|condition| holds(row, condition))).collect()
+        rows.filter(|row| conditions.iter().all(|condition| holds(row, condition)))
+            .collect()
     }
 
     fn press(&mut self, method: &str, sent: &Value) -> Result<Value, OdooError> {
-        let order =
-            self.order(sent).ok_or_else(|| odoo_error(404, "odoo.exceptions.MissingError", "Record does not exist"))?;
+        let order = self.order(sent).ok_or_else(|| {
+            odoo_error(404, "odoo.exceptions.MissingError", "Record does not exist")
+        })?;
         // Odoo also cancels orders that have shipped.
         let (state, shipped) = match (method, text(&order["state"])) {
             ("action_confirm", "draft" | "sent") => ("sale", json!("pending")),
-            ("action_cancel", _) if order["locked"] != true => ("cancel", order["delivery_status"].clone()),
+            ("action_cancel", _) if order["locked"] != true => {
+                ("cancel", order["delivery_status"].clone())
+            }
             _ => {
                 return Err(odoo_error(
                     422,
@@ -345,9 +418,17 @@ impl Odoo {
 
     /// Imports rows. A row without an `id` is another line of the preceding order.
     fn load(&mut self, model: &str, sent: &Value) -> Result<Value, OdooError> {
-        let columns: Vec<&str> = sent["fields"].as_array().into_iter().flatten().map(text).collect();
+        let columns: Vec<&str> = sent["fields"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(text)
+            .collect();
         let rows = sent["data"].as_array().cloned().unwrap_or_default();
-        let is_text = rows.iter().flat_map(|row| row.as_array().into_iter().flatten()).all(Value::is_string);
+        let is_text = rows
+            .iter()
+            .flat_map(|row| row.as_array().into_iter().flatten())
+            .all(Value::is_string);
         if !is_text || columns.iter().any(|column| !COLUMNS.contains(column)) {
             return Err(odoo_error(500, "builtins.ValueError", "Invalid field"));
         }
@@ -363,12 +444,18 @@ impl Odoo {
                 _ => records.push((cells.clone(), vec![cells])),
             }
         }
-        if let Some(validation_error) = records.iter().find_map(|(head, lines)| self.validation_error(head, lines)) {
+        if let Some(validation_error) = records
+            .iter()
+            .find_map(|(head, lines)| self.validation_error(head, lines))
+        {
             return Ok(import_error(&validation_error));
         }
-        let once =
-            sent["context"] == json!({"mode": "update", "noupdate": true, "tz": "UTC", "allowed_company_ids": [1]});
-        let ids: Vec<usize> = records.into_iter().map(|(head, lines)| self.upsert(model, head, &lines, once)).collect();
+        let once = sent["context"]
+            == json!({"mode": "update", "noupdate": true, "tz": "UTC", "allowed_company_ids": [1]});
+        let ids: Vec<usize> = records
+            .into_iter()
+            .map(|(head, lines)| self.upsert(model, head, &lines, once))
+            .collect();
         Ok(json!({"ids": ids, "messages": [], "nextrow": 0}))
     }
 
@@ -379,21 +466,33 @@ impl Odoo {
         if text(&head["id"]).contains(' ') {
             return Some("External IDs cannot contain spaces".to_owned());
         }
-        if !date.is_empty() && chrono::NaiveDateTime::parse_from_str(date, "%Y-%m-%d %H:%M:%S").is_err() {
+        if !date.is_empty()
+            && chrono::NaiveDateTime::parse_from_str(date, "%Y-%m-%d %H:%M:%S").is_err()
+        {
             return Some(format!("'{date}' does not seem to be a valid date"));
         }
         if !["", "DE", "SK"].contains(&country) {
-            return Some(format!("No matching record found for name '{country}' in field 'Country'"));
+            return Some(format!(
+                "No matching record found for name '{country}' in field 'Country'"
+            ));
         }
         if self.forbidden == Some("credit_limit") && !text(&head["parent_id/.id"]).is_empty() {
-            return Some("You do not have enough rights to access the field credit_limit".to_owned());
+            return Some(
+                "You do not have enough rights to access the field credit_limit".to_owned(),
+            );
         }
         if text(&head["vat"]).starts_with("XX") {
             return Some("The VAT number does not seem to be valid.".to_owned());
         }
-        let products = lines.iter().map(|line| text(&line["order_line/product_id/.id"]));
-        let unknown = products.into_iter().find(|id| !["", "1", "2", "5", "6", "7", "8", "9"].contains(id))?;
-        Some(format!("No matching record found for database id '{unknown}' in field 'Order Lines/Product'"))
+        let products = lines
+            .iter()
+            .map(|line| text(&line["order_line/product_id/.id"]));
+        let unknown = products
+            .into_iter()
+            .find(|id| !["", "1", "2", "5", "6", "7", "8", "9"].contains(id))?;
+        Some(format!(
+            "No matching record found for database id '{unknown}' in field 'Order Lines/Product'"
+        ))
     }
 
     /// Creates a record, or finds it by its external id. Unless `once`, an existing order gets its
@@ -407,14 +506,30 @@ impl Odoo {
             return *id;
         }
         let id = if model == "sale.order.line" {
-            let order = text(&head["order_id/.id"]).parse::<usize>().expect("a line belongs to an order");
-            let named = head.as_object().into_iter().flatten().filter(|(column, _)| *column != "order_id/.id");
-            let line: Value = named.map(|(column, cell)| (format!("order_line/{column}"), cell.clone())).collect();
-            self.orders[order - 1]["sent"][1].as_array_mut().expect("it has lines").push(line);
+            let order = text(&head["order_id/.id"])
+                .parse::<usize>()
+                .expect("a line belongs to an order");
+            let named = head
+                .as_object()
+                .into_iter()
+                .flatten()
+                .filter(|(column, _)| *column != "order_id/.id");
+            let line: Value = named
+                .map(|(column, cell)| (format!("order_line/{column}"), cell.clone()))
+                .collect();
+            self.orders[order - 1]["sent"][1]
+                .as_array_mut()
+                .expect("it has lines")
+                .push(line);
             self.update_totals(order - 1);
             1_000 + self.external.len()
         } else if model == "account.move.line" {
-            self.credit(text(&head["move_id/.id"]).parse().expect("a line belongs to a credit note"), lines);
+            self.credit(
+                text(&head["move_id/.id"])
+                    .parse()
+                    .expect("a line belongs to a credit note"),
+                lines,
+            );
             1_000 + self.external.len()
         } else if model == "account.move" {
             let id = self.credit_notes.len() + 1;
@@ -424,7 +539,8 @@ impl Odoo {
             self.credit(id, lines);
             id
         } else if model == "account.payment" {
-            self.payments.push(json!({"id": self.payments.len() + 1, "state": "draft", "sent": head}));
+            self.payments
+                .push(json!({"id": self.payments.len() + 1, "state": "draft", "sent": head}));
             self.payments.len()
         } else if model == "sale.order" {
             let id = self.orders.len() + 1;
@@ -451,7 +567,10 @@ fn text(value: &Value) -> &str {
 
 impl Odoo {
     fn update_totals(&mut self, order: usize) {
-        let lines = self.orders[order]["sent"][1].as_array().cloned().unwrap_or_default();
+        let lines = self.orders[order]["sent"][1]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
         let (untaxed, total) = self.compute_totals(&lines);
         let row = &mut self.orders[order];
         row["order_line"] = (1..=lines.len()).collect();

@@ -15,7 +15,10 @@ pub fn smallest() -> Value {
 pub fn with(fields: &Value) -> Value {
     let mut order = smallest();
     let fields = fields.as_object().expect("the fields are an object");
-    order.as_object_mut().expect("an order is an object").extend(fields.clone());
+    order
+        .as_object_mut()
+        .expect("an order is an object")
+        .extend(fields.clone());
     order
 }
 
@@ -54,12 +57,21 @@ impl Tally {
 
     /// The counts after this many one-line orders, each with its own key.
     pub fn orders(number: i64) -> Self {
-        Self { orders: number, lines: number, messages: number, ..Self::responses(number) }
+        Self {
+            orders: number,
+            lines: number,
+            messages: number,
+            ..Self::responses(number)
+        }
     }
 
     /// The counts after this many commands that stored only a response, such as rejections.
     pub fn responses(number: i64) -> Self {
-        Self { claims: number, operations: number, ..Self::default() }
+        Self {
+            claims: number,
+            operations: number,
+            ..Self::default()
+        }
     }
 }
 

@@ -16,7 +16,9 @@ pub fn free_port() -> u16 {
     static RESERVED: Mutex<Range<u16>> = Mutex::new(0..0);
     let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
-        if let Some(port) = reserved.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()) {
+        if let Some(port) =
+            reserved.find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok())
+        {
             return port;
         }
         *reserved = reserve_block();

@@ -69,7 +69,10 @@ impl Process {
     }
 
     fn start(task: &str, database_url: &str, settings: &[(&str, &str)]) -> Self {
-        let home = tempfile::Builder::new().prefix("orders-process-").tempdir().expect("a directory for the process");
+        let home = tempfile::Builder::new()
+            .prefix("orders-process-")
+            .tempdir()
+            .expect("a directory for the process");
         let bind = settings.iter().find(|(name, _)| *name == "ORDERS_BIND");
         // A test of invalid settings may pass something that is not an address.
         let named = bind.and_then(|(_, address)| address.parse().ok());
@@ -86,7 +89,12 @@ impl Process {
             .stderr(file)
             .spawn()
             .expect("the program was built with the tests");
-        Self { child, address, log, _home: home }
+        Self {
+            child,
+            address,
+            log,
+            _home: home,
+        }
     }
 
     /// Its listen address.
@@ -112,7 +120,10 @@ impl Process {
 
     /// Sends SIGTERM, and returns the exit status and the whole log.
     pub fn terminate(mut self) -> (ExitStatus, String) {
-        assert!(signal("-TERM", self.id()), "the process is ours and not yet reaped");
+        assert!(
+            signal("-TERM", self.id()),
+            "the process is ours and not yet reaped"
+        );
         let status = self.wait();
         (status, self.log())
     }
@@ -155,13 +166,24 @@ impl Drop for Process {
 /// built-in `kill`, because minimal systems have no such program.
 pub fn signal(name: &str, process_id: u32) -> bool {
     let mut shell = Command::new("sh");
-    shell.args(["-c", "kill \"$1\" \"$2\"", "sh", name, &process_id.to_string()]).stderr(Stdio::null());
+    shell
+        .args([
+            "-c",
+            "kill \"$1\" \"$2\"",
+            "sh",
+            name,
+            &process_id.to_string(),
+        ])
+        .stderr(Stdio::null());
     shell.status().expect("every system has a shell").success()
 }
 
 /// Runs a CLI command, such as `migrate`, to completion.
 pub fn run(database_url: &str, arguments: &[&str], settings: &[(&str, &str)]) -> Output {
-    let home = tempfile::Builder::new().prefix("orders-process-").tempdir().expect("a directory for the process");
+    let home = tempfile::Builder::new()
+        .prefix("orders-process-")
+        .tempdir()
+        .expect("a directory for the process");
     program(&home)
         .args(arguments)
         .env("DATABASE_URL", database_url)
@@ -172,17 +194,29 @@ pub fn run(database_url: &str, arguments: &[&str], settings: &[(&str, &str)]) ->
 
 /// Like [`run`], with standard output and error connected to a pipe that nobody reads any more.
 pub fn run_into_closed_pipe(database_url: &str, arguments: &[&str]) -> ExitStatus {
-    let home = tempfile::Builder::new().prefix("orders-process-").tempdir().expect("a directory for the process");
+    let home = tempfile::Builder::new()
+        .prefix("orders-process-")
+        .tempdir()
+        .expect("a directory for the process");
     let (_, pipe) = std::io::pipe().expect("a pipe");
     let mut command = program(&home);
-    command.stdout(pipe.try_clone().expect("a descriptor")).stderr(pipe);
-    command.args(arguments).env("DATABASE_URL", database_url).status().expect("the program was built with the tests")
+    command
+        .stdout(pipe.try_clone().expect("a descriptor"))
+        .stderr(pipe);
+    command
+        .args(arguments)
+        .env("DATABASE_URL", database_url)
+        .status()
+        .expect("the program was built with the tests")
 }
 
 /// The binary, with an empty environment so that the developer's settings do not apply.
 fn program(home: &TempDir) -> Command {
     let mut command = Command::new(release_build().unwrap_or_else(debug_build));
-    command.current_dir(home.path()).env_clear().stdin(Stdio::null());
+    command
+        .current_dir(home.path())
+        .env_clear()
+        .stdin(Stdio::null());
     command.envs([("RUST_LOG", "info"), ("ORDERS_DATABASE_WAIT", "0s")]);
     command
 }
@@ -190,12 +224,18 @@ fn program(home: &TempDir) -> Command {
 /// The binary that Cargo built with the tests. Without Cargo, as in a debugger, the usual place.
 #[expect(clippy::disallowed_methods, reason = "not a setting of the service")]
 fn debug_build() -> PathBuf {
-    let usual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/debug/order-service");
+    let usual = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../target/debug/order-service"
+    );
     std::env::var_os("CARGO_BIN_EXE_order-service").map_or_else(|| usual.into(), PathBuf::from)
 }
 
 /// The binary at the absolute path `TEST_PROGRAM`, which replaces the debug build.
-#[expect(clippy::disallowed_methods, reason = "it is a setting of the tests, and none of the service")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "it is a setting of the tests, and none of the service"
+)]
 pub fn release_build() -> Option<PathBuf> {
     std::env::var_os("TEST_PROGRAM").map(PathBuf::from)
 }

@@ -41,22 +41,42 @@ struct State {
 impl Proxy {
     /// Starts a proxy to the server of this URL. Also returns the URL that goes through the proxy.
     pub fn to(database_url: &str) -> (Self, String) {
-        let place =
-            database_url.rsplit('@').next().expect("a URL of the harness").split('/').next().expect("it has a host");
+        let place = database_url
+            .rsplit('@')
+            .next()
+            .expect("a URL of the harness")
+            .split('/')
+            .next()
+            .expect("it has a host");
         let server = place.parse().expect("the host is an address and a port");
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-        let address = listener.local_addr().expect("a bound listener has an address");
-        let shared =
-            Arc::new(Shared { state: Mutex::new(State { server, mode: Mode::Forward, ends: Vec::new(), hanging: 0 }) });
+        let address = listener
+            .local_addr()
+            .expect("a bound listener has an address");
+        let shared = Arc::new(Shared {
+            state: Mutex::new(State {
+                server,
+                mode: Mode::Forward,
+                ends: Vec::new(),
+                hanging: 0,
+            }),
+        });
         let accepting = Arc::clone(&shared);
         // This thread runs until the process ends.
         thread::spawn(move || accepting.accept(&listener));
-        (Self(shared), database_url.replace(place, &address.to_string()))
+        (
+            Self(shared),
+            database_url.replace(place, &address.to_string()),
+        )
     }
 
     /// Sends new connections to another server.
     pub fn redirect_to(&self, server: &str) {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner).server = server.parse().expect("it is an address");
+        self.0
+            .state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .server = server.parse().expect("it is an address");
     }
 
     /// Changes the mode.
@@ -75,7 +95,11 @@ impl Shared {
     fn set(&self, mode: Mode) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.mode = mode;
-        state.hanging = if mode == Mode::Hang { state.ends.len() } else { 0 };
+        state.hanging = if mode == Mode::Hang {
+            state.ends.len()
+        } else {
+            0
+        };
         if mode == Mode::Cut {
             state.ends.drain(..).for_each(|end| shut(&end));
         }
@@ -96,7 +120,14 @@ impl Shared {
             let (from, to) = (copy_of(&client), copy_of(&server));
             thread::spawn(move || shared.forward_requests(from, to, &other));
             let shared = Arc::clone(&self);
-            let hangs = move || place < shared.state.lock().unwrap_or_else(PoisonError::into_inner).hanging;
+            let hangs = move || {
+                place
+                    < shared
+                        .state
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .hanging
+            };
             thread::spawn(move || forward_responses(server, client, &breaks, hangs));
         }
     }
@@ -113,11 +144,14 @@ impl Shared {
                     return bytes.len() <= most;
                 }
                 // With the terminator, because BEGIN mentions READ COMMITTED.
-                if !has(bytes, "COMMIT\0") || !matches!(state.mode, Mode::BreakBeforeCommit | Mode::BreakAfterCommit) {
+                if !has(bytes, "COMMIT\0")
+                    || !matches!(state.mode, Mode::BreakBeforeCommit | Mode::BreakAfterCommit)
+                {
                     return true;
                 }
                 let mode = std::mem::replace(&mut state.mode, Mode::Forward);
-                *breaks.lock().unwrap_or_else(PoisonError::into_inner) = mode == Mode::BreakAfterCommit;
+                *breaks.lock().unwrap_or_else(PoisonError::into_inner) =
+                    mode == Mode::BreakAfterCommit;
                 mode != Mode::BreakBeforeCommit
             },
         );
@@ -125,11 +159,20 @@ impl Shared {
 }
 
 fn has(bytes: &[u8], text: &str) -> bool {
-    bytes.windows(text.len()).any(|some| some == text.as_bytes())
+    bytes
+        .windows(text.len())
+        .any(|some| some == text.as_bytes())
 }
 
-fn forward_responses(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bool>, hangs: impl Fn() -> bool) {
-    forward(&mut server, &mut client, hangs, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
+fn forward_responses(
+    mut server: TcpStream,
+    mut client: TcpStream,
+    breaks: &Mutex<bool>,
+    hangs: impl Fn() -> bool,
+) {
+    forward(&mut server, &mut client, hangs, |_| {
+        !*breaks.lock().unwrap_or_else(PoisonError::into_inner)
+    });
 }
 
 /// Copies bytes until one side closes or `has_message` returns `false`, then closes both. While
@@ -142,7 +185,10 @@ fn forward(
 ) {
     let mut block = [0; 16 * 1024];
     while let Ok(count) = from.read(&mut block) {
-        if count == 0 || !has_message(&block[..count]) || !hangs() && to.write_all(&block[..count]).is_err() {
+        if count == 0
+            || !has_message(&block[..count])
+            || !hangs() && to.write_all(&block[..count]).is_err()
+        {
             break;
         }
     }

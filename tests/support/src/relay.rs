@@ -24,7 +24,10 @@ use super::settings::config;
 use super::world::{TENANT, World};
 
 /// The name and value of the variable that holds the tests' webhook secret.
-pub const SECRET: (&str, &str) = ("ORDERS_SECRET_HOOK", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+pub const SECRET: (&str, &str) = (
+    "ORDERS_SECRET_HOOK",
+    "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+);
 
 /// Settings for fast retries and an ERP on localhost. The timeout allows for a busy machine.
 pub const FAST: [(&str, &str); 6] = [
@@ -43,17 +46,27 @@ pub const SHORT_ERP_TIMEOUT: (&str, &str) = ("ORDERS_ERP_TIMEOUT", "3s");
 pub fn relay_config(database: &Database, settings: &[(&str, &str)]) -> Config {
     let all: Vec<(&str, &str)> = FAST.iter().chain(settings).copied().collect();
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
-    Config { secrets, ..config(database.url(), &all) }
+    Config {
+        secrets,
+        ..config(database.url(), &all)
+    }
 }
 
 /// Leases the due messages for the tenant's ERP without sending them, like a relay that crashes.
-pub fn lease_for_erp(db: &mut Db, tenant: &str, terms: LeasePolicy) -> Option<(Connection, Vec<Leased>)> {
+pub fn lease_for_erp(
+    db: &mut Db,
+    tenant: &str,
+    terms: LeasePolicy,
+) -> Option<(Connection, Vec<Leased>)> {
     lease::lease(db, &erp_queue(tenant), terms).expect("it works")
 }
 
 /// The queue of a tenant's messages to its ERP.
 pub fn erp_queue(tenant: &str) -> Queue {
-    Queue { tenant_id: tenant.into(), destination: Destination::Erp }
+    Queue {
+        tenant_id: tenant.into(),
+        destination: Destination::Erp,
+    }
 }
 
 /// A relay that runs only when the test calls it.
@@ -78,23 +91,35 @@ impl ManualRelay {
     pub fn of(config: &Config) -> Self {
         let metrics = Arc::new(Metrics::new(PoolConnections::default));
         let pool = Pool::single(&config.database, Duration::from_secs(10));
-        Self { relay: Arc::new(Relay::new(config, pool, Arc::clone(&metrics))), metrics }
+        Self {
+            relay: Arc::new(Relay::new(config, pool, Arc::clone(&metrics))),
+            metrics,
+        }
     }
 
     /// Runs one tick, and returns the number of attempts.
     pub async fn step(&self) -> usize {
-        self.relay.run_once().await.expect("the database of the test works")
+        self.relay
+            .run_once()
+            .await
+            .expect("the database of the test works")
     }
 
     /// Runs the maintenance query that resets times written by a wrong clock.
     pub async fn clamp_due_times(&self) {
-        self.relay.clamp_due_times().await.expect("the database of the test works");
+        self.relay
+            .clamp_due_times()
+            .await
+            .expect("the database of the test works");
     }
 
     /// Attempts the due messages for the tenant's ERP. The first poll of the future requests the
     /// lease.
     pub async fn serve_erp(&self) {
-        self.relay.serve(&erp_queue(TENANT)).await.expect("the database of the test works");
+        self.relay
+            .serve(&erp_queue(TENANT))
+            .await
+            .expect("the database of the test works");
     }
 
     /// Aborts the attempts in flight, as a shutdown does at its deadline.
@@ -121,8 +146,11 @@ impl ManualRelay {
 
 /// Polls every ERP now for its shipments and cancelled sales.
 pub async fn poll_erps(world: &World, config: &Config) {
-    world.database().execute("UPDATE connections SET next_poll_at = NULL");
-    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
+    world
+        .database()
+        .execute("UPDATE connections SET next_poll_at = NULL");
+    let pools =
+        Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
     ErpPoller::new(config, &pools, Service::for_workers(config, &pools))
         .run_once()
         .await
@@ -158,7 +186,9 @@ pub fn end_settle_window_on(database: &Database) {
 
 /// Expires every lease, as if its relay had crashed.
 pub fn end_leases(world: &World) {
-    world.database().execute("UPDATE outbox SET next_attempt_at = '2000-01-01 00:00:00' WHERE state = 'leased'");
+    world.database().execute(
+        "UPDATE outbox SET next_attempt_at = '2000-01-01 00:00:00' WHERE state = 'leased'",
+    );
 }
 
 /// Connects an existing tenant to a fake ERP.
@@ -174,12 +204,21 @@ pub fn connect_to(world: &World, tenant: &str, url: &str, unknown_outcome: &str)
 /// As [`connect_to`], on this database.
 pub fn connect_on(database: &Database, tenant: &str, url: &str, unknown_outcome: &str) {
     let options = format!(r#"{{"unknownOutcome":"{unknown_outcome}"}}"#);
-    set_on(database, &Connection { options, ..remote(tenant, Destination::Erp, "webhook", url) });
+    set_on(
+        database,
+        &Connection {
+            options,
+            ..remote(tenant, Destination::Erp, "webhook", url)
+        },
+    );
 }
 
 /// Connects a tenant to the sandbox.
 pub fn connect_sandbox(world: &World, tenant: &str) {
-    set(world, &Connection::new(&tenant.into(), Destination::Erp, "sandbox"));
+    set(
+        world,
+        &Connection::new(&tenant.into(), Destination::Erp, "sandbox"),
+    );
 }
 
 /// Configures an existing tenant to have no ERP.
@@ -189,7 +228,10 @@ pub fn connect_to_none(world: &World, tenant: &str) {
 
 /// As [`connect_to_none`], on this database.
 pub fn connect_to_none_on(database: &Database, tenant: &str) {
-    set_on(database, &Connection::new(&tenant.into(), Destination::Erp, "none"));
+    set_on(
+        database,
+        &Connection::new(&tenant.into(), Destination::Erp, "none"),
+    );
 }
 
 /// The default client, of a tenant without an ERP. Its operations are final immediately.
@@ -202,7 +244,11 @@ pub fn shop_without_erp(world: &World) -> Caller {
 /// A connection to this URL, with the tests' secret.
 pub fn remote(tenant: &str, channel: Destination, kind: &str, url: &str) -> Connection {
     let secret_name = Some(SECRET.0.to_owned());
-    Connection { url: Some(url.to_owned()), secret_name, ..Connection::new(&tenant.into(), channel, kind) }
+    Connection {
+        url: Some(url.to_owned()),
+        secret_name,
+        ..Connection::new(&tenant.into(), channel, kind)
+    }
 }
 
 /// Stores a connection without validating it.
@@ -211,7 +257,8 @@ pub fn set(world: &World, wanted: &Connection) {
 }
 
 fn set_on(database: &Database, wanted: &Connection) {
-    let mut db = Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
+    let mut db =
+        Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
     relay::connect(&mut db, wanted).expect("the tenant exists");
 }
 
@@ -220,7 +267,14 @@ pub fn shop_with(world: &World, erp: &FakeErp, unknown_outcome: &str) -> Caller 
     let shop = world.caller(
         TENANT,
         "shop",
-        &["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage", "stock:write"],
+        &[
+            "orders:write",
+            "orders:read",
+            "payments:write",
+            "operations:read",
+            "operations:manage",
+            "stock:write",
+        ],
     );
     connect(world, TENANT, erp, unknown_outcome);
     shop
@@ -231,8 +285,11 @@ pub fn shop_with(world: &World, erp: &FakeErp, unknown_outcome: &str) -> Caller 
 pub async fn submit<C: Command + Clone>(world: &World, order_id: &str, body: &Value) {
     let config = relay_config(world.database(), &[]);
     let mut db = Db::open(&config.database).expect("the database opens");
-    let client = internal::of_client(&mut db, TENANT, "web", &["orders:write", "payments:write"]).expect("a key");
-    let version = &world.rows(&format!("SELECT version FROM orders WHERE order_id = '{order_id}'"))[0]["version"];
+    let client = internal::of_client(&mut db, TENANT, "web", &["orders:write", "payments:write"])
+        .expect("a key");
+    let version = &world.rows(&format!(
+        "SELECT version FROM orders WHERE order_id = '{order_id}'"
+    ))[0]["version"];
     let request = CommandRequest {
         parameters: vec![("orderId".to_owned(), order_id.to_owned())],
         if_match: Some(format!("\"{version}\"")),
@@ -240,20 +297,39 @@ pub async fn submit<C: Command + Clone>(world: &World, order_id: &str, body: &Va
         trace_id: "0".repeat(32),
         ..CommandRequest::default()
     };
-    let key = IdempotencyKey::from_headers(&[format!("{order_id}:{version}").as_bytes()]).expect("it is a key");
-    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
-    let outcome = Service::new(&config, &pools).submit::<C>(&client, &key, request).await;
-    assert!(matches!(outcome, Ok(Outcome::First { rejected: false, .. })), "{outcome:?}");
+    let key = IdempotencyKey::from_headers(&[format!("{order_id}:{version}").as_bytes()])
+        .expect("it is a key");
+    let pools =
+        Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
+    let outcome = Service::new(&config, &pools)
+        .submit::<C>(&client, &key, request)
+        .await;
+    assert!(
+        matches!(
+            outcome,
+            Ok(Outcome::First {
+                rejected: false,
+                ..
+            })
+        ),
+        "{outcome:?}"
+    );
 }
 
 /// The operation as a client sees it.
 pub async fn operation(shop: &Caller, operation_id: &str) -> Value {
-    shop.get(&format!("/v1/operations/{operation_id}")).await.expect(200).json()
+    shop.get(&format!("/v1/operations/{operation_id}"))
+        .await
+        .expect(200)
+        .json()
 }
 
 /// The order as a client sees it.
 pub async fn order(shop: &Caller, order_id: &str) -> Value {
-    shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json()
+    shop.get(&format!("/v1/orders/{order_id}"))
+        .await
+        .expect(200)
+        .json()
 }
 
 /// Creates an order with this external id. Returns the order id and the operation id.
@@ -262,13 +338,27 @@ pub async fn create(shop: &Caller, external: &str) -> (String, String) {
         "customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR",
         "channel": "web", "externalOrderId": external
     });
-    let response = shop.post("/v1/orders", &format!("key-{external}"), &body).await.expect(201).json();
-    let text = |name: &str| response[name].as_str().expect("every response has it").to_owned();
+    let response = shop
+        .post("/v1/orders", &format!("key-{external}"), &body)
+        .await
+        .expect(201)
+        .json();
+    let text = |name: &str| {
+        response[name]
+            .as_str()
+            .expect("every response has it")
+            .to_owned()
+    };
     (text("orderId"), text("operationId"))
 }
 
 /// The outcomes of an operation's attempts.
 pub fn outcomes(operation: &Value) -> Vec<String> {
-    let attempts = operation["erp"]["attempts"].as_array().expect("the operation has a message");
-    attempts.iter().map(|attempt| attempt["outcome"].as_str().unwrap_or("none").to_owned()).collect()
+    let attempts = operation["erp"]["attempts"]
+        .as_array()
+        .expect("the operation has a message");
+    attempts
+        .iter()
+        .map(|attempt| attempt["outcome"].as_str().unwrap_or("none").to_owned())
+        .collect()
 }

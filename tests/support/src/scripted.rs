@@ -96,7 +96,11 @@ impl<B: Behaviour> Scripted<B> {
                 thread::spawn(move || serve(&state, stream));
             }
         });
-        Self { address, state, listening: Some(listening) }
+        Self {
+            address,
+            state,
+            listening: Some(listening),
+        }
     }
 
     /// Its listen address.
@@ -106,12 +110,22 @@ impl<B: Behaviour> Scripted<B> {
 
     /// Scripts the next requests with this name.
     pub fn script(&self, request: &str, steps: &[Action]) {
-        self.state.lock().scripts.entry(request.to_owned()).or_default().extend(steps);
+        self.state
+            .lock()
+            .scripts
+            .entry(request.to_owned())
+            .or_default()
+            .extend(steps);
     }
 
     /// The number of requests with this name.
     pub fn requests(&self, request: &str) -> usize {
-        self.state.lock().requests.iter().filter(|seen| *seen == request).count()
+        self.state
+            .lock()
+            .requests
+            .iter()
+            .filter(|seen| *seen == request)
+            .count()
     }
 
     /// The names of all requests so far.
@@ -130,17 +144,32 @@ impl<B: Behaviour> Drop for Scripted<B> {
         self.state.closed.store(true, Ordering::SeqCst);
         let _ = TcpStream::connect(self.address);
         let ended = self.listening.take().map(JoinHandle::join);
-        assert!(matches!(ended, Some(Ok(()))) || thread::panicking(), "the thread that listens does not panic");
+        assert!(
+            matches!(ended, Some(Ok(()))) || thread::panicking(),
+            "the thread that listens does not panic"
+        );
     }
 }
 
 fn serve<B: Behaviour>(state: &State<B>, mut stream: TcpStream) {
-    let Some(request) = read(&mut stream) else { return };
+    let Some(request) = read(&mut stream) else {
+        return;
+    };
     let name = B::name(&request);
     let mut inner = state.lock();
     inner.requests.push(name.clone());
-    let step = inner.scripts.get_mut(&name).and_then(VecDeque::pop_front).unwrap_or(Action::Execute);
-    let error = |status, name| http_response(status, "", &format!(r#"{{"name":"{name}","message":"Nein."}}"#));
+    let step = inner
+        .scripts
+        .get_mut(&name)
+        .and_then(VecDeque::pop_front)
+        .unwrap_or(Action::Execute);
+    let error = |status, name| {
+        http_response(
+            status,
+            "",
+            &format!(r#"{{"name":"{name}","message":"Nein."}}"#),
+        )
+    };
     let response = match step {
         Action::Execute => Some(inner.erp.execute(&request)),
         Action::ExecuteThenCut => {
@@ -156,7 +185,11 @@ fn serve<B: Behaviour>(state: &State<B>, mut stream: TcpStream) {
             Some(error(500, name))
         }
         Action::Page(status) => Some(http_response(status, "", "<title>Proxy error</title>")),
-        Action::RateLimit(seconds) => Some(http_response(429, &format!("retry-after: {seconds}\r\n"), "")),
+        Action::RateLimit(seconds) => Some(http_response(
+            429,
+            &format!("retry-after: {seconds}\r\n"),
+            "",
+        )),
         Action::NotFound => Some(B::not_found()),
         Action::Garbage => Some(http_response(200, "", "<title>not JSON</title>")),
     };

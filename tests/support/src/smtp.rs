@@ -89,7 +89,10 @@ impl Mail {
 
     /// The text, decoded.
     pub fn text(&self) -> String {
-        self.parsed().get_body().expect("a body that can be decoded").replace("\r\n", "\n")
+        self.parsed()
+            .get_body()
+            .expect("a body that can be decoded")
+            .replace("\r\n", "\n")
     }
 
     fn parsed(&self) -> ParsedMail<'_> {
@@ -129,7 +132,9 @@ impl State {
     fn wait_for_release(&self) {
         let inner = self.lock();
         let before = inner.released;
-        let waited = self.changed.wait_while(inner, |inner| inner.released == before);
+        let waited = self
+            .changed
+            .wait_while(inner, |inner| inner.released == before);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
     }
 }
@@ -153,7 +158,11 @@ impl FakeSmtp {
                 });
             }
         });
-        Self { address, state, listening: Some(listening) }
+        Self {
+            address,
+            state,
+            listening: Some(listening),
+        }
     }
 
     /// The server's URL.
@@ -194,7 +203,9 @@ impl FakeSmtp {
 
     /// Waits until `count` mails have been accepted.
     pub fn wait_for_mails(&self, count: usize) {
-        until(TIMEOUT, "the mail server has the mail", || self.mails().len() >= count);
+        until(TIMEOUT, "the mail server has the mail", || {
+            self.mails().len() >= count
+        });
     }
 }
 
@@ -205,14 +216,23 @@ impl Drop for FakeSmtp {
         // Wakes the accepting thread, which closes the port.
         let _ = TcpStream::connect(self.address);
         let ended = self.listening.take().map(JoinHandle::join);
-        assert!(matches!(ended, Some(Ok(()))) || thread::panicking(), "the thread that listens does not panic");
+        assert!(
+            matches!(ended, Some(Ok(()))) || thread::panicking(),
+            "the thread that listens does not panic"
+        );
     }
 }
 
 /// Connects an existing tenant to a mail server.
 pub fn connect_mail(world: &World, tenant: &str, server: &FakeSmtp) {
     let options = serde_json::json!({"from": FROM, "user": "shop"}).to_string();
-    set(world, &Connection { options, ..remote(tenant, Destination::Mail, "smtp", &server.url()) });
+    set(
+        world,
+        &Connection {
+            options,
+            ..remote(tenant, Destination::Mail, "smtp", &server.url())
+        },
+    );
 }
 
 /// Serves one session (RFC 5321). `None` if either side disconnected.
@@ -222,12 +242,21 @@ fn serve(state: &State, stream: TcpStream) -> Option<()> {
         inner.conversations += 1;
         inner.script.pop_front().unwrap_or(Step::Accept)
     };
-    let mut session = Session { state, step, reader: BufReader::new(stream.try_clone().ok()?), stream };
+    let mut session = Session {
+        state,
+        step,
+        reader: BufReader::new(stream.try_clone().ok()?),
+        stream,
+    };
     session.reply(Phase::Greeting, "220 mail.test ESMTP")?;
     let (mut sender, mut recipients) = (String::new(), Vec::new());
     loop {
         let line = session.line()?;
-        let verb: String = line.chars().take(4).collect::<String>().to_ascii_uppercase();
+        let verb: String = line
+            .chars()
+            .take(4)
+            .collect::<String>()
+            .to_ascii_uppercase();
         match verb.as_str() {
             "EHLO" if matches!(session.step, Step::Reply(Phase::Encryption, _)) => {
                 session.write_line("250-mail.test\r\n250 STARTTLS")?;
@@ -235,7 +264,9 @@ fn serve(state: &State, stream: TcpStream) -> Option<()> {
             "STAR" => {
                 session.reply(Phase::Encryption, "502 not here")?;
             }
-            "EHLO" => session.write_line("250-mail.test\r\n250-8BITMIME\r\n250 AUTH PLAIN LOGIN")?,
+            "EHLO" => {
+                session.write_line("250-mail.test\r\n250-8BITMIME\r\n250 AUTH PLAIN LOGIN")?
+            }
             "AUTH" => {
                 let decoded = STANDARD.decode(line.rsplit(' ').next()?).ok()?;
                 state.lock().logins.push(String::from_utf8(decoded).ok()?);
@@ -252,7 +283,11 @@ fn serve(state: &State, stream: TcpStream) -> Option<()> {
             "DATA" => {
                 if session.reply(Phase::Data, "354 end with a dot")? {
                     let raw = session.content()?;
-                    session.take(Mail { sender: sender.clone(), recipients: recipients.clone(), raw })?;
+                    session.take(Mail {
+                        sender: sender.clone(),
+                        recipients: recipients.clone(),
+                        raw,
+                    })?;
                 }
             }
             "QUIT" => return session.write_line("221 bye"),
@@ -280,7 +315,11 @@ impl Session<'_> {
         if self.reader.read_until(b'\n', &mut line).ok()? == 0 {
             return None;
         }
-        Some(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned())
+        Some(
+            String::from_utf8_lossy(&line)
+                .trim_end_matches(['\r', '\n'])
+                .to_owned(),
+        )
     }
 
     /// Reads the message up to the final dot.
@@ -325,8 +364,10 @@ impl Session<'_> {
 
     /// Handles a completely received message.
     fn take(&mut self, mail: Mail) -> Option<()> {
-        let taken =
-            matches!(self.step, Step::Accept | Step::AcceptThenCut | Step::AcceptThenHang | Step::AcceptThenReplyLate);
+        let taken = matches!(
+            self.step,
+            Step::Accept | Step::AcceptThenCut | Step::AcceptThenHang | Step::AcceptThenReplyLate
+        );
         if taken {
             self.state.lock().mails.push(mail);
         }

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rcgen::{BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair,
+};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use tempfile::TempDir;
@@ -18,7 +20,8 @@ pub struct Identity {
 impl Identity {
     /// Generates a self-signed one.
     pub fn self_signed() -> Self {
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("an address can be certified");
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])
+            .expect("an address can be certified");
         Self::new(&made.cert, &made.signing_key, &made.cert)
     }
 
@@ -27,20 +30,37 @@ impl Identity {
         let [ca_key, key] = [(); 2].map(|()| KeyPair::generate().expect("ring generates keys"));
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        ca.distinguished_name.push(DnType::CommonName, format!("Test CA {}", uuid::Uuid::new_v4()));
+        ca.distinguished_name.push(
+            DnType::CommonName,
+            format!("Test CA {}", uuid::Uuid::new_v4()),
+        );
         let ca = CertifiedIssuer::self_signed(ca, ca_key).expect("the parameters are valid");
-        let server = CertificateParams::new(["127.0.0.1".to_owned()]).expect("an address can be certified");
-        Self::new(&server.signed_by(&key, &ca).expect("the parameters are valid"), &key, ca.as_ref())
+        let server =
+            CertificateParams::new(["127.0.0.1".to_owned()]).expect("an address can be certified");
+        Self::new(
+            &server
+                .signed_by(&key, &ca)
+                .expect("the parameters are valid"),
+            &key,
+            ca.as_ref(),
+        )
     }
 
     fn new(certificate: &Certificate, key: &KeyPair, root: &Certificate) -> Self {
         // Fails if a provider is already installed, which is just as good.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let der = PrivateKeyDer::try_from(key.serialize_der()).expect("rcgen writes PKCS #8");
-        let server =
-            ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate.der().clone()], der);
-        let home = tempfile::Builder::new().prefix("orders-tls-").tempdir().expect("a directory for the certificate");
-        let identity = Self { server: Arc::new(server.expect("the key is the certificate's")), home };
+        let server = ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.der().clone()], der);
+        let home = tempfile::Builder::new()
+            .prefix("orders-tls-")
+            .tempdir()
+            .expect("a directory for the certificate");
+        let identity = Self {
+            server: Arc::new(server.expect("the key is the certificate's")),
+            home,
+        };
         for (path, pem) in [
             (identity.certificate(), certificate.pem()),
             (identity.key(), key.serialize_pem()),

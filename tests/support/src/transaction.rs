@@ -21,9 +21,9 @@ impl OpenTransaction {
     /// Begins a transaction and runs these statements. On SQLite it holds the file's write lock.
     pub fn begin(database: &Database, statements: &str) -> Self {
         let mut connection: Box<dyn SimpleConnection> = match database.dialect() {
-            Dialect::Postgres => {
-                Box::new(PgConnection::establish(database.url()).expect("the server takes connections"))
-            }
+            Dialect::Postgres => Box::new(
+                PgConnection::establish(database.url()).expect("the server takes connections"),
+            ),
             Dialect::Sqlite => {
                 let file = database.url().trim_start_matches("sqlite://");
                 Box::new(SqliteConnection::establish(file).expect("the file of the test opens"))
@@ -33,8 +33,12 @@ impl OpenTransaction {
             Dialect::Postgres => "BEGIN",
             Dialect::Sqlite => "PRAGMA busy_timeout = 10000; BEGIN IMMEDIATE",
         };
-        connection.batch_execute(begin).expect("a transaction begins");
-        connection.batch_execute(statements).unwrap_or_else(|error| panic!("{statements}: {error}"));
+        connection
+            .batch_execute(begin)
+            .expect("a transaction begins");
+        connection
+            .batch_execute(statements)
+            .unwrap_or_else(|error| panic!("{statements}: {error}"));
         Self(connection)
     }
 
@@ -67,22 +71,30 @@ impl OpenTransaction {
 
     /// Commits the transaction.
     pub fn commit(mut self) {
-        self.0.batch_execute("COMMIT").expect("the transaction commits");
+        self.0
+            .batch_execute("COMMIT")
+            .expect("the transaction commits");
     }
 
     /// Rolls the transaction back.
     pub fn roll_back(mut self) {
-        self.0.batch_execute("ROLLBACK").expect("the transaction ends");
+        self.0
+            .batch_execute("ROLLBACK")
+            .expect("the transaction ends");
     }
 }
 
 /// Waits until this many statements are blocked on a lock. PostgreSQL only.
 pub async fn until_waiting(database: &Database, statements: i64) {
-    eventually(LIMIT, &format!("{statements} statements that wait for a lock"), async || {
-        let waiting = "SELECT count(*) AS found FROM pg_stat_activity \
+    eventually(
+        LIMIT,
+        &format!("{statements} statements that wait for a lock"),
+        async || {
+            let waiting = "SELECT count(*) AS found FROM pg_stat_activity \
                        WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        (database.rows(waiting)[0]["found"] == statements).then_some(())
-    })
+            (database.rows(waiting)[0]["found"] == statements).then_some(())
+        },
+    )
     .await;
 }
 
@@ -101,7 +113,9 @@ pub async fn until_write_locked(database: &Database) {
     let file = database.url().trim_start_matches("sqlite://");
     let mut connection = SqliteConnection::establish(file).expect("the file of the test opens");
     eventually(LIMIT, "the write lock of the file", async || {
-        let free = connection.batch_execute("PRAGMA busy_timeout = 0; BEGIN IMMEDIATE; ROLLBACK").is_ok();
+        let free = connection
+            .batch_execute("PRAGMA busy_timeout = 0; BEGIN IMMEDIATE; ROLLBACK")
+            .is_ok();
         (!free).then_some(())
     })
     .await;

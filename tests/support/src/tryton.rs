@@ -67,14 +67,26 @@ impl FakeTryton {
 impl Behaviour for Tryton {
     fn name(request: &Request) -> String {
         let path = request.path.split('?').next().unwrap_or_default();
-        format!("{} {}", request.method, path.rsplit('/').next().unwrap_or_default())
+        format!(
+            "{} {}",
+            request.method,
+            path.rsplit('/').next().unwrap_or_default()
+        )
     }
 
     fn execute(&mut self, request: &Request) -> String {
         let url = Url::parse(&format!("http://erp{}", request.path)).expect("a path");
-        let path: Vec<&str> = url.path().trim_start_matches("/erp/rest/model/").split('/').collect();
+        let path: Vec<&str> = url
+            .path()
+            .trim_start_matches("/erp/rest/model/")
+            .split('/')
+            .collect();
         match self.route(request, &path, &url) {
-            Ok(value) => http_response(200, "content-type: application/json\r\n", &value.to_string()),
+            Ok(value) => http_response(
+                200,
+                "content-type: application/json\r\n",
+                &value.to_string(),
+            ),
             Err(0) => Self::rejection(""),
             Err(status) => http_response(status, "", "<title>No</title>"),
         }
@@ -102,7 +114,10 @@ fn amount(value: Decimal) -> Value {
 }
 
 fn decimal(value: &Value) -> Decimal {
-    value["decimal"].as_str().and_then(|text| text.parse().ok()).expect("a decimal")
+    value["decimal"]
+        .as_str()
+        .and_then(|text| text.parse().ok())
+        .expect("a decimal")
 }
 
 impl Tryton {
@@ -112,19 +127,27 @@ impl Tryton {
             return Err(401);
         }
         let body: Value = serde_json::from_str(&request.body).unwrap_or_default();
-        let domain = url.query_pairs().find(|(name, _)| name == "d").map_or(json!([]), |(_, text)| {
-            serde_json::from_slice(&URL_SAFE.decode(text.as_bytes()).expect("base64")).expect("JSON")
-        });
+        let domain =
+            url.query_pairs()
+                .find(|(name, _)| name == "d")
+                .map_or(json!([]), |(_, text)| {
+                    serde_json::from_slice(&URL_SAFE.decode(text.as_bytes()).expect("base64"))
+                        .expect("JSON")
+                });
         match (request.method.as_str(), path) {
             ("GET", ["web.shop", "1"]) if self.lacks_company => Err(404),
             ("GET", ["web.shop" | "sale.sale"]) if self.lacks_company => Ok(json!([])),
-            ("GET", ["web.shop", "1"]) if self.hides_currency => Ok(json!({"id": 1, "company": {"id": 1}})),
+            ("GET", ["web.shop", "1"]) if self.hides_currency => {
+                Ok(json!({"id": 1, "company": {"id": 1}}))
+            }
             ("GET", ["web.shop", "1"]) => Ok(json!({"id": 1, "name": "Shop", "company":
                 {"id": 1, "party": {"id": 9, "name": "Acme"}, "currency": {"id": 1, "code": "EUR"}}})),
             ("POST", ["ir.model.access", "get_access"]) => {
                 let all = json!({"read": true, "create": u8::from(!self.may_not_create), "write": true, "delete": 0});
                 let models = body["models"].as_array().ok_or(500_u16)?.iter();
-                Ok(models.map(|model| (model.as_str().unwrap_or_default().to_owned(), all.clone())).collect())
+                Ok(models
+                    .map(|model| (model.as_str().unwrap_or_default().to_owned(), all.clone()))
+                    .collect())
             }
             ("GET", [model]) => Ok(self.search(model, &domain)),
             ("POST", ["party.party"]) => self.make_party(body),
@@ -136,14 +159,25 @@ impl Tryton {
                 Ok(json!({"id": self.notes.len()}))
             }
             ("PUT", ["sale.sale", id]) => {
-                let sale =
-                    self.sales.iter_mut().find(|sale| has_id(sale, id) && sale["state"] == "draft").ok_or(0_u16)?;
+                let sale = self
+                    .sales
+                    .iter_mut()
+                    .find(|sale| has_id(sale, id) && sale["state"] == "draft")
+                    .ok_or(0_u16)?;
                 let more = body["lines"][0][1].as_array().cloned().unwrap_or_default();
-                sale["sent_lines"].as_array_mut().expect("it has lines").extend(more);
+                sale["sent_lines"]
+                    .as_array_mut()
+                    .expect("it has lines")
+                    .extend(more);
                 update_totals(sale)?;
                 Ok(sale.clone())
             }
-            ("GET", ["sale.sale", id]) => self.sales.iter().find(|sale| has_id(sale, id)).cloned().ok_or(404),
+            ("GET", ["sale.sale", id]) => self
+                .sales
+                .iter()
+                .find(|sale| has_id(sale, id))
+                .cloned()
+                .ok_or(404),
             ("POST", ["sale.sale", id, button]) => self.press(id, button),
             _ => Err(404),
         }
@@ -151,9 +185,18 @@ impl Tryton {
 
     fn search(&self, model: &str, domain: &Value) -> Value {
         let catalogue = match model {
-            _ if let Some((_, record)) = self.shows_only.as_ref().filter(|only| only.0 == model) => json!([record]),
+            _ if let Some((_, record)) =
+                self.shows_only.as_ref().filter(|only| only.0 == model) =>
+            {
+                json!([record])
+            }
             "product.product" => {
-                json!([product(1, "ABC"), product(2, "TEE"), product(3, "TWICE"), product(4, "TWICE")])
+                json!([
+                    product(1, "ABC"),
+                    product(2, "TEE"),
+                    product(3, "TWICE"),
+                    product(4, "TWICE")
+                ])
             }
             "product.uom" => json!([{"id": 2, "symbol": "kg", "digits": 3}]),
             "account.tax" => json!([tax(1, "0.19"), tax(2, "0.07"), tax(3, "0.07")]),
@@ -167,12 +210,20 @@ impl Tryton {
         };
         let rows = catalogue.as_array().cloned().unwrap_or_default();
         rows.into_iter()
-            .filter(|row| domain.as_array().is_none_or(|all| all.iter().all(|one| matches_clause(row, one))))
+            .filter(|row| {
+                domain
+                    .as_array()
+                    .is_none_or(|all| all.iter().all(|one| matches_clause(row, one)))
+            })
             .collect()
     }
 
     fn make_party(&mut self, mut party: Value) -> Result<Value, u16> {
-        if self.parties.iter().any(|known| known["code"] == party["code"]) {
+        if self
+            .parties
+            .iter()
+            .any(|known| known["code"] == party["code"])
+        {
             return Err(0);
         }
         let id = self.parties.len() + 1;
@@ -183,17 +234,32 @@ impl Tryton {
     }
 
     fn add_addresses(&mut self, id: &str, change: &Value) -> Result<Value, u16> {
-        let party = self.parties.iter_mut().find(|party| has_id(party, id)).ok_or(404_u16)?;
+        let party = self
+            .parties
+            .iter_mut()
+            .find(|party| has_id(party, id))
+            .ok_or(404_u16)?;
         let mut addresses = party["addresses"].as_array().cloned().unwrap_or_default();
-        let first = party["id"].as_u64().and_then(|id| usize::try_from(id).ok()).unwrap_or_default() * 100;
-        let new = numbered(first + addresses.len(), change["addresses"][0][1].as_array());
+        let first = party["id"]
+            .as_u64()
+            .and_then(|id| usize::try_from(id).ok())
+            .unwrap_or_default()
+            * 100;
+        let new = numbered(
+            first + addresses.len(),
+            change["addresses"][0][1].as_array(),
+        );
         addresses.extend(new.as_array().cloned().unwrap_or_default());
         party["addresses"] = json!(addresses);
         Ok(party.clone())
     }
 
     fn make_sale(&mut self, mut sale: Value) -> Result<Value, u16> {
-        if self.sales.iter().any(|known| known["web_id"] == sale["web_id"]) {
+        if self
+            .sales
+            .iter()
+            .any(|known| known["web_id"] == sale["web_id"])
+        {
             return Err(0);
         }
         sale["sent_lines"] = sale["lines"][0][1].clone();
@@ -206,7 +272,11 @@ impl Tryton {
     }
 
     fn press(&mut self, id: &str, button: &str) -> Result<Value, u16> {
-        let sale = self.sales.iter_mut().find(|sale| has_id(sale, id)).ok_or(404_u16)?;
+        let sale = self
+            .sales
+            .iter_mut()
+            .find(|sale| has_id(sale, id))
+            .ok_or(404_u16)?;
         let next = match (sale["state"].as_str(), button) {
             (Some("draft"), "quote") => "quotation",
             (Some("quotation"), "confirm") => "processing",
@@ -269,7 +339,9 @@ fn matches_clause(row: &Value, condition: &Value) -> bool {
     match (field, condition[1].as_str()) {
         ("create_date" | "OR", _) => true,
         (_, Some("=")) => &row[field] == wanted,
-        (_, Some("in")) => wanted.as_array().is_some_and(|all| all.contains(&row[field])),
+        (_, Some("in")) => wanted
+            .as_array()
+            .is_some_and(|all| all.contains(&row[field])),
         (_, Some(">")) => row[field].as_u64() > wanted.as_u64(),
         (_, Some("not like")) => !matches_clause(row, &json!([field, "like", wanted])),
         (_, Some("like")) => {

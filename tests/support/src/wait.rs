@@ -13,7 +13,10 @@ const INTERVAL: Duration = Duration::from_millis(20);
 pub fn until(limit: Duration, what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + limit;
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out after {limit:?} waiting until {what}");
+        assert!(
+            Instant::now() < deadline,
+            "timed out after {limit:?} waiting until {what}"
+        );
         #[expect(clippy::disallowed_methods, reason = "the interval between polls")]
         std::thread::sleep(INTERVAL);
     }
@@ -23,13 +26,20 @@ pub fn until(limit: Duration, what: &str, mut condition: impl FnMut() -> bool) {
 /// "timed out waiting for …".
 ///
 /// The asynchronous form of [`until`]: the test's other futures keep running.
-pub async fn eventually<T>(limit: Duration, what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn eventually<T>(
+    limit: Duration,
+    what: &str,
+    mut poll: impl AsyncFnMut() -> Option<T>,
+) -> T {
     let deadline = Instant::now() + limit;
     loop {
         if let Some(value) = poll().await {
             return value;
         }
-        assert!(Instant::now() < deadline, "timed out after {limit:?} waiting for {what}");
+        assert!(
+            Instant::now() < deadline,
+            "timed out after {limit:?} waiting for {what}"
+        );
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -128,13 +128,31 @@ pub fn prove<F: Future<Output = ()>>(dialect: Dialect, body: impl FnOnce(World) 
 }
 
 /// Like [`prove`], with a service that starts with these settings.
-pub fn prove_with<F: Future<Output = ()>>(dialect: Dialect, settings: &[(&str, &str)], body: impl FnOnce(World) -> F) {
-    run_test(LIMIT, dialect, settings, Box::new(|world| body(world).boxed_local()));
+pub fn prove_with<F: Future<Output = ()>>(
+    dialect: Dialect,
+    settings: &[(&str, &str)],
+    body: impl FnOnce(World) -> F,
+) {
+    run_test(
+        LIMIT,
+        dialect,
+        settings,
+        Box::new(|world| body(world).boxed_local()),
+    );
 }
 
 /// Like [`prove`], with another timeout.
-pub fn prove_within<F: Future<Output = ()>>(limit: Duration, dialect: Dialect, body: impl FnOnce(World) -> F) {
-    run_test(limit, dialect, &[], Box::new(|world| body(world).boxed_local()));
+pub fn prove_within<F: Future<Output = ()>>(
+    limit: Duration,
+    dialect: Dialect,
+    body: impl FnOnce(World) -> F,
+) {
+    run_test(
+        limit,
+        dialect,
+        &[],
+        Box::new(|world| body(world).boxed_local()),
+    );
 }
 
 /// Boxed, so that the runtime around a test is compiled once instead of once for each test.
@@ -144,12 +162,20 @@ fn run_test(limit: Duration, dialect: Dialect, settings: &[(&str, &str)], body: 
     // With the shop's secret, a test can connect the shop without a restart.
     let settings = [&[woocommerce::SECRET], settings].concat();
     actix_web::rt::System::new().block_on(async {
-        let resources = Rc::new(Resources { database: Database::migrated(dialect), apps: RefCell::default() });
+        let resources = Rc::new(Resources {
+            database: Database::migrated(dialect),
+            apps: RefCell::default(),
+        });
         let test = async {
             resources.run(resources.build(&settings)).await;
-            body(World { resources: Rc::clone(&resources) }).await;
+            body(World {
+                resources: Rc::clone(&resources),
+            })
+            .await;
         };
-        let outcome = AssertUnwindSafe(tokio::time::timeout(limit, test)).catch_unwind().await;
+        let outcome = AssertUnwindSafe(tokio::time::timeout(limit, test))
+            .catch_unwind()
+            .await;
         resources.stop_all().await;
         match outcome {
             Ok(ended) => ended.unwrap_or_else(|_| panic!("the test did not end within {limit:?}")),
@@ -193,21 +219,30 @@ impl World {
     pub async fn restart(&self, settings: &[(&str, &str)]) {
         self.resources.stop_all().await;
         // The old service releases its SQLite file shortly after it has stopped.
-        let app = eventually(RESTART_LIMIT, "the old service to let go of its file", async || {
-            match self.resources.build(settings) {
+        let app = eventually(
+            RESTART_LIMIT,
+            "the old service to let go of its file",
+            async || match self.resources.build(settings) {
                 Err(StartError::Open(OpenError::AlreadyServed(_))) => None,
                 built => Some(built),
-            }
-        });
+            },
+        );
         self.resources.run(app.await).await;
     }
 
     /// Stops the service and waits until its SQLite file is free for [`World::process`].
     pub async fn stop(&self) {
         self.resources.stop_all().await;
-        let Some(file) = self.database().url().strip_prefix("sqlite://") else { return };
+        let Some(file) = self.database().url().strip_prefix("sqlite://") else {
+            return;
+        };
         let lock = std::fs::File::open(format!("{file}.serving")).expect("the service has made it");
-        eventually(RESTART_LIMIT, "the service to let go of its file", async || lock.try_lock().ok()).await;
+        eventually(
+            RESTART_LIMIT,
+            "the service to let go of its file",
+            async || lock.try_lock().ok(),
+        )
+        .await;
         lock.unlock().expect("it was just locked");
     }
 
@@ -229,7 +264,10 @@ impl World {
 
     /// A client with a new API key. Creates the tenant and the client if needed.
     pub fn caller(&self, tenant: &str, client: &str, scopes: &[&str]) -> Caller {
-        Caller::new(self.address(), Some(issue_api_key(self.database(), tenant, client, scopes)))
+        Caller::new(
+            self.address(),
+            Some(issue_api_key(self.database(), tenant, client, scopes)),
+        )
     }
 
     /// An unauthenticated client.
@@ -272,13 +310,19 @@ impl Resources {
     }
 
     fn latest<T>(&self, read: impl FnOnce(&Running) -> T) -> T {
-        read(self.apps.borrow().last().expect("a service runs while its test does"))
+        read(
+            self.apps
+                .borrow()
+                .last()
+                .expect("a service runs while its test does"),
+        )
     }
 }
 
 /// Creates an API key and returns it.
 pub fn issue_api_key(database: &Database, tenant: &str, client: &str, scopes: &[&str]) -> String {
-    let mut db = Db::open(&config(database.url(), &[]).database).expect("the database of the test takes connections");
+    let mut db = Db::open(&config(database.url(), &[]).database)
+        .expect("the database of the test takes connections");
     api_key::issue(&mut db, &tenant.into(), client, scopes)
         .unwrap_or_else(|error| panic!("a key can be issued: {error}"))
 }

@@ -33,8 +33,15 @@ impl Changes {
     /// Builds a page from the ERP's rows, which give the cursor.
     #[must_use]
     pub fn page(rows: &[Json], sales: Vec<ChangedSale>, erp_time: Option<Timestamp>) -> Changes {
-        let next = rows.last().filter(|_| rows.len() >= PAGE).and_then(|row| value::id(row, &["id"]));
-        Changes { sales, next, erp_time }
+        let next = rows
+            .last()
+            .filter(|_| rows.len() >= PAGE)
+            .and_then(|row| value::id(row, &["id"]));
+        Changes {
+            sales,
+            next,
+            erp_time,
+        }
     }
 }
 
@@ -145,32 +152,49 @@ impl Parcel {
     pub fn shipments(&self) -> Vec<(String, Tracking)> {
         let mut groups: Vec<String> = Vec::new();
         for number in &self.tracking_numbers {
-            match groups.last_mut().filter(|group| group.len() + ", ".len() + number.len() <= MAX_TRACKING_TEXT) {
+            match groups
+                .last_mut()
+                .filter(|group| group.len() + ", ".len() + number.len() <= MAX_TRACKING_TEXT)
+            {
                 Some(group) => group.extend([", ", number.as_str()]),
                 None => groups.push(number.clone()),
             }
         }
         let mut groups = groups.into_iter();
         let first = (self.name(""), self.tracking(groups.next()));
-        let more =
-            (2..).zip(groups).map(|(part, group)| (self.name(&format!(" ({part})")), self.tracking(Some(group))));
+        let more = (2..)
+            .zip(groups)
+            .map(|(part, group)| (self.name(&format!(" ({part})")), self.tracking(Some(group))));
         [first].into_iter().chain(more).collect()
     }
 
     /// The number, or the id if the number is empty or too long.
     fn name(&self, suffix: &str) -> String {
         let fits = (1..=MAX_SHIPMENT_NAME - suffix.len()).contains(&self.number.chars().count());
-        if fits { format!("{}{suffix}", self.number) } else { format!("{}{suffix}", self.id) }
+        if fits {
+            format!("{}{suffix}", self.number)
+        } else {
+            format!("{}{suffix}", self.id)
+        }
     }
 
     /// A carrier or URL beyond the API's limits is cut or left out, so that the shop still gets the
     /// tracking number.
     fn tracking(&self, tracking_number: Option<String>) -> Tracking {
-        let is_address = |text: &String| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
+        let is_address = |text: &String| {
+            Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()))
+        };
         Tracking {
-            carrier: self.carrier.as_ref().map(|name| name.chars().take(MAX_TRACKING_TEXT).collect()),
+            carrier: self
+                .carrier
+                .as_ref()
+                .map(|name| name.chars().take(MAX_TRACKING_TEXT).collect()),
             tracking_number,
-            tracking_url: self.tracking_url.clone().filter(is_address).filter(|url| url.len() <= MAX_TRACKING_URL),
+            tracking_url: self
+                .tracking_url
+                .clone()
+                .filter(is_address)
+                .filter(|url| url.len() <= MAX_TRACKING_URL),
             shipped_at: self.shipped_at,
         }
     }
@@ -188,20 +212,40 @@ impl ChangedSale {
         order: &'a Order,
         mappings: &Mappings,
     ) -> Vec<(&'a OrderLine, Option<&'a SoldLine>)> {
-        let mut unnamed: Vec<&SoldLine> = self.lines.iter().filter(|sold| sold.line_id.is_none()).collect();
+        let mut unnamed: Vec<&SoldLine> = self
+            .lines
+            .iter()
+            .filter(|sold| sold.line_id.is_none())
+            .collect();
         unnamed.sort_by_key(|sold| sold.id);
-        let products = order.items.iter().filter(|line| line.kind == LineKind::Product);
+        let products = order
+            .items
+            .iter()
+            .filter(|line| line.kind == LineKind::Product);
         let with_sold = |line: &'a OrderLine| {
-            let by_id = self.lines.iter().find(|sold| sold.line_id.is_some() && sold.line_id == line.line_id);
+            let by_id = self
+                .lines
+                .iter()
+                .find(|sold| sold.line_id.is_some() && sold.line_id == line.line_id);
             let by_sku = || {
-                let mut codes = mappings.code_of_line(line).into_iter().chain(line.sku.as_deref());
-                let place = codes.find_map(|code| unnamed.iter().position(|sold| sold.sku.as_deref() == Some(code)))?;
+                let mut codes = mappings
+                    .code_of_line(line)
+                    .into_iter()
+                    .chain(line.sku.as_deref());
+                let place = codes.find_map(|code| {
+                    unnamed
+                        .iter()
+                        .position(|sold| sold.sku.as_deref() == Some(code))
+                })?;
                 Some(unnamed.remove(place))
             };
             (line, by_id.or_else(by_sku))
         };
         // An ERP may have a line without a SKU as a mere text.
-        products.map(with_sold).filter(|(line, sold)| line.sku.is_some() || sold.is_some()).collect()
+        products
+            .map(with_sold)
+            .filter(|(line, sold)| line.sku.is_some() || sold.is_some())
+            .collect()
     }
 }
 
@@ -210,7 +254,10 @@ impl SoldLine {
     /// the shop sold g. A kit counts only as a whole, so a single parcel has none.
     #[must_use]
     pub fn shipped(&self, parcel: Option<i64>, line: &OrderLine) -> Decimal {
-        let mut moves = self.moves.iter().filter(|(id, _)| parcel.is_none_or(|parcel| parcel == *id));
+        let mut moves = self
+            .moves
+            .iter()
+            .filter(|(id, _)| parcel.is_none_or(|parcel| parcel == *id));
         let qty = match self.kits_delivered {
             Some(kits) => parcel.is_none().then_some(kits),
             None => moves.try_fold(Decimal::ZERO, |sum, (_, qty)| sum.checked_add(*qty)),
@@ -244,7 +291,11 @@ impl SoldLine {
             Some(size) => qty.checked_mul(*size),
             None => qty.checked_mul(line.qty)?.checked_div(self.qty),
         };
-        let qty = if counts_pieces(&line.unit) { qty } else { qty.and_then(convert) };
+        let qty = if counts_pieces(&line.unit) {
+            qty
+        } else {
+            qty.and_then(convert)
+        };
         qty.unwrap_or_default().round_dp(6).normalize()
     }
 }
@@ -255,36 +306,80 @@ mod tests {
 
     fn parcel(number: &str) -> Parcel {
         let number = number.to_owned();
-        Parcel { id: 17, number, carrier: None, tracking_numbers: Vec::new(), tracking_url: None, shipped_at: None }
+        Parcel {
+            id: 17,
+            number,
+            carrier: None,
+            tracking_numbers: Vec::new(),
+            tracking_url: None,
+            shipped_at: None,
+        }
     }
 
     #[test]
     fn an_overlong_carrier_is_cut_and_an_overlong_url_dropped() {
-        let long = Some(format!("https://carrier.example/{}", "1".repeat(MAX_TRACKING_URL)));
-        let tracking = Parcel { carrier: long.clone(), tracking_url: long, ..parcel("OUT") }.tracking(None);
-        assert_eq!((tracking.carrier.map(|name| name.len()), tracking.tracking_url), (Some(MAX_TRACKING_TEXT), None));
+        let long = Some(format!(
+            "https://carrier.example/{}",
+            "1".repeat(MAX_TRACKING_URL)
+        ));
+        let tracking = Parcel {
+            carrier: long.clone(),
+            tracking_url: long,
+            ..parcel("OUT")
+        }
+        .tracking(None);
+        assert_eq!(
+            (
+                tracking.carrier.map(|name| name.len()),
+                tracking.tracking_url
+            ),
+            (Some(MAX_TRACKING_TEXT), None)
+        );
     }
 
     #[test]
     fn a_mapped_sku_matches_its_target_or_itself() {
         let body = br#"{"customerId":"c","currency":"EUR","items":[{"sku":"OLD","qty":1}]}"#;
-        let order = <Order as model::body::Body>::parse(&model::json::parse(body).unwrap()).unwrap();
+        let order =
+            <Order as model::body::Body>::parse(&model::json::parse(body).unwrap()).unwrap();
         let mappings = Mappings::read(r#"{"sku:OLD":"NEW"}"#).unwrap();
         for (code, matches) in [("NEW", true), ("OLD", true), ("OTHER", false)] {
-            let lines = vec![SoldLine { sku: Some(code.to_owned()), ..SoldLine::default() }];
-            let sale = ChangedSale { lines, ..ChangedSale::default() };
-            assert_eq!(sale.match_lines(&order, &mappings)[0].1.is_some(), matches, "{code}");
+            let lines = vec![SoldLine {
+                sku: Some(code.to_owned()),
+                ..SoldLine::default()
+            }];
+            let sale = ChangedSale {
+                lines,
+                ..ChangedSale::default()
+            };
+            assert_eq!(
+                sale.match_lines(&order, &mappings)[0].1.is_some(),
+                matches,
+                "{code}"
+            );
         }
     }
 
     #[test]
     fn a_line_without_a_sku_matches_by_its_id() {
-        let body = br#"{"customerId":"c","currency":"EUR","items":[{"lineId":"a","sku":"MUG","qty":1}]}"#;
-        let mut order = <Order as model::body::Body>::parse(&model::json::parse(body).unwrap()).unwrap();
+        let body =
+            br#"{"customerId":"c","currency":"EUR","items":[{"lineId":"a","sku":"MUG","qty":1}]}"#;
+        let mut order =
+            <Order as model::body::Body>::parse(&model::json::parse(body).unwrap()).unwrap();
         order.items[0].sku = None;
-        let lines = vec![SoldLine { line_id: Some("a".to_owned()), ..SoldLine::default() }];
-        let sale = ChangedSale { lines, ..ChangedSale::default() };
-        assert!(sale.match_lines(&order, &Mappings::default())[0].1.is_some());
+        let lines = vec![SoldLine {
+            line_id: Some("a".to_owned()),
+            ..SoldLine::default()
+        }];
+        let sale = ChangedSale {
+            lines,
+            ..ChangedSale::default()
+        };
+        assert!(
+            sale.match_lines(&order, &Mappings::default())[0]
+                .1
+                .is_some()
+        );
     }
 
     #[test]

@@ -36,14 +36,23 @@ pub struct Sale<'a> {
 pub fn rounding(sale: &Sale<'_>, order: &Order) -> Result<Option<Decimal>, String> {
     let ours = order.currency.as_str();
     if sale.currency != Some(ours) {
-        return Err(format!("currency {}, ours is {ours}", sale.currency.unwrap_or("unknown")));
+        return Err(format!(
+            "currency {}, ours is {ours}",
+            sale.currency.unwrap_or("unknown")
+        ));
     }
-    let minor_unit = Currency::from_code(ours).map(Currency::minor_unit).unwrap_or_default();
+    let minor_unit = Currency::from_code(ours)
+        .map(Currency::minor_unit)
+        .unwrap_or_default();
     let tolerance = minor_unit * Decimal::from(MAX_ROUNDING);
     let Some((theirs, ours)) = totals(sale, order, minor_unit.scale()) else {
         let ours = order.items.len();
         let theirs = sale.lines;
-        return if theirs == ours { Ok(None) } else { Err(format!("{theirs} lines, ours are {ours}")) };
+        return if theirs == ours {
+            Ok(None)
+        } else {
+            Err(format!("{theirs} lines, ours are {ours}"))
+        };
     };
     let theirs = theirs.ok_or_else(|| format!("an unknown total, ours is {ours}"))?;
     let remainder = ours - theirs;
@@ -55,7 +64,11 @@ pub fn rounding(sale: &Sale<'_>, order: &Order) -> Result<Option<Decimal>, Strin
     let of_tax = minor_unit * Decimal::from(MAX_ROUNDING.max(order.items.len() / 2));
     match (sale.total.zip(sale.untaxed), tax_of(order)) {
         (Some((total, untaxed)), Some(ours)) if (total - untaxed - ours).abs() > of_tax => {
-            Err(format!("a tax of {}, ours is {}", total - untaxed, rounded(ours, minor_unit.scale())))
+            Err(format!(
+                "a tax of {}, ours is {}",
+                total - untaxed,
+                rounded(ours, minor_unit.scale())
+            ))
         }
         _ => Ok(Some(remainder).filter(|remainder| !remainder.is_zero())),
     }
@@ -66,14 +79,28 @@ fn totals(sale: &Sale<'_>, order: &Order, digits: u32) -> Option<(Option<Decimal
     if let Some(gross) = order.gross() {
         return Some((sale.total, gross));
     }
-    let lines = sum(order.items.iter().map(|line| Some(rounded(amount(line)?, digits))))?;
-    Some((if order.prices_include_tax { sale.total } else { sale.untaxed }, lines))
+    let lines = sum(order
+        .items
+        .iter()
+        .map(|line| Some(rounded(amount(line)?, digits))))?;
+    Some((
+        if order.prices_include_tax {
+            sale.total
+        } else {
+            sale.untaxed
+        },
+        lines,
+    ))
 }
 
 /// Half of the last price decimal for each piece, plus the shop's own rounding.
 fn price_precision_error(order: &Order) -> Decimal {
     let pieces: Decimal = order.items.iter().map(|line| line.qty).sum();
-    let rounding = order.totals.as_ref().and_then(|totals| totals.rounding).unwrap_or_default();
+    let rounding = order
+        .totals
+        .as_ref()
+        .and_then(|totals| totals.rounding)
+        .unwrap_or_default();
     pieces * Decimal::new(5, PRICE_DIGITS + 1) + rounding.abs()
 }
 
@@ -85,7 +112,10 @@ fn tax_of(order: &Order) -> Option<Decimal> {
     if leaves_taxes_to_the_erp(order).unwrap_or(true) {
         return None;
     }
-    sum(order.items.iter().map(|line| tax(line, order.prices_include_tax)))
+    sum(order
+        .items
+        .iter()
+        .map(|line| tax(line, order.prices_include_tax)))
 }
 
 /// An order that consists of just the rounding line, so that it can be mapped like any other.
@@ -93,7 +123,12 @@ fn tax_of(order: &Order) -> Option<Decimal> {
 pub fn rounding_line(order: &Order, amount: Decimal) -> Order {
     let text = |text: &str| Json::from(text);
     let amount = amount.normalize().to_string();
-    let line = [("kind", text("rounding")), ("name", text("Rounding")), ("qty", text("1")), ("total", text(&amount))];
+    let line = [
+        ("kind", text("rounding")),
+        ("name", text("Rounding")),
+        ("qty", text("1")),
+        ("total", text(&amount)),
+    ];
     let fields = [
         ("currency", text(&order.currency)),
         ("items", Json::Array(vec![Json::object(line)])),
@@ -119,10 +154,22 @@ mod tests {
 
     fn remainder(order: &Order, untaxed: &str, total: &str) -> Result<Option<String>, String> {
         let (untaxed, total) = (exact(untaxed), exact(total));
-        let sale = Sale { currency: Some("EUR"), lines: order.items.len(), untaxed, total, is_draft: true };
+        let sale = Sale {
+            currency: Some("EUR"),
+            lines: order.items.len(),
+            untaxed,
+            total,
+            is_draft: true,
+        };
         let of_draft = rounding(&sale, order);
         // A confirmed sale gets no more lines, so it has to match exactly.
-        let of_sale = rounding(&Sale { is_draft: false, ..sale }, order);
+        let of_sale = rounding(
+            &Sale {
+                is_draft: false,
+                ..sale
+            },
+            order,
+        );
         assert_eq!(of_sale.is_ok(), of_draft == Ok(None), "{of_sale:?}");
         of_draft.map(|remainder| remainder.map(|remainder| remainder.to_string()))
     }
@@ -131,36 +178,75 @@ mod tests {
     fn a_rounding_difference_becomes_a_line_and_any_other_is_an_error() {
         let some = |text: &str| Ok(Some(text.to_owned()));
         let differs = |text: &str| Err(text.to_owned());
-        let taxed = |rate: u32| format!(r#"{{"sku":"A","qty":1,"unitPrice":"20","taxes":[{{"rate":{rate}}}]}}"#);
+        let taxed = |rate: u32| {
+            format!(r#"{{"sku":"A","qty":1,"unitPrice":"20","taxes":[{{"rate":{rate}}}]}}"#)
+        };
         let totals = r#""pricesIncludeTax":true,"items":[{"sku":"A","qty":300,"unitPrice":"0.99"}],"totals":{"gross":"297","tax":"47.42"}"#;
         assert_eq!(remainder(&order(totals), "249.57", "296.99"), some("0.01"));
         assert_eq!(remainder(&order(totals), "249.58", "297"), Ok(None));
-        assert_eq!(remainder(&order(totals), "267.30", "267.30"), differs("a total of 267.30, ours is 297"));
-        assert_eq!(remainder(&order(totals), "277.57", "297"), differs("a tax of 19.43, ours is 47.42"));
+        assert_eq!(
+            remainder(&order(totals), "267.30", "267.30"),
+            differs("a total of 267.30, ours is 297")
+        );
+        assert_eq!(
+            remainder(&order(totals), "277.57", "297"),
+            differs("a tax of 19.43, ours is 47.42")
+        );
         // Only unit prices are known.
         let unit_prices = order(&format!(r#""items":[{},{}]"#, taxed(19), taxed(7)));
         assert_eq!(remainder(&unit_prices, "40", "45.20"), Ok(None));
-        assert_eq!(remainder(&unit_prices, "36", "40.68"), differs("a total of 36, ours is 40"));
-        assert_eq!(remainder(&unit_prices, "40", "47.60"), differs("a tax of 7.60, ours is 5.20"));
+        assert_eq!(
+            remainder(&unit_prices, "36", "40.68"),
+            differs("a total of 36, ours is 40")
+        );
+        assert_eq!(
+            remainder(&unit_prices, "40", "47.60"),
+            differs("a tax of 7.60, ours is 5.20")
+        );
         // The tolerance does not grow with the number of lines.
         let line = r#"{"sku":"A","qty":1,"total":"2.005"}"#;
-        let many = format!(r#""items":[{}],"totals":{{"gross":"399.01"}}"#, vec![line; 200].join(","));
-        assert_eq!(remainder(&order(&many), "401", "401"), differs("a total of 401, ours is 399.01"));
+        let many = format!(
+            r#""items":[{}],"totals":{{"gross":"399.01"}}"#,
+            vec![line; 200].join(",")
+        );
+        assert_eq!(
+            remainder(&order(&many), "401", "401"),
+            differs("a total of 401, ours is 399.01")
+        );
         assert_eq!(remainder(&order(&many), "399.05", "399.05"), some("-0.04"));
         let taxed = r#"{"sku":"A","qty":1,"total":"1.99","taxes":[{"rate":19}]}"#;
-        let taxed = order(&format!(r#""pricesIncludeTax":true,"items":[{}]"#, vec![taxed; 200].join(",")));
-        assert_eq!(remainder(&taxed, "334", "398"), Ok(None), "64.00 of tax by line, and 63.55 for the whole");
-        assert_eq!(remainder(&taxed, "332", "398"), differs("a tax of 66, ours is 63.55"));
+        let taxed = order(&format!(
+            r#""pricesIncludeTax":true,"items":[{}]"#,
+            vec![taxed; 200].join(",")
+        ));
+        assert_eq!(
+            remainder(&taxed, "334", "398"),
+            Ok(None),
+            "64.00 of tax by line, and 63.55 for the whole"
+        );
+        assert_eq!(
+            remainder(&taxed, "332", "398"),
+            differs("a tax of 66, ours is 63.55")
+        );
         // The shop's cash rounding appears on the invoice too.
         let whole = r#""items":[{"sku":"A","qty":1,"total":"9.60"}],"totals":{"gross":"10","rounding":"0.4"}"#;
         assert_eq!(remainder(&order(whole), "9.60", "9.60"), some("0.40"));
-        assert_eq!(remainder(&order(r#""items":[{"sku":"A","qty":2}]"#), "9", "10.71"), Ok(None));
+        assert_eq!(
+            remainder(&order(r#""items":[{"sku":"A","qty":2}]"#), "9", "10.71"),
+            Ok(None)
+        );
     }
 
     #[test]
     fn the_rounding_line_has_no_tax() {
-        let line = rounding_line(&order(r#""items":[{"sku":"A","qty":2}]"#), exact("-0.010").expect("a decimal"));
+        let line = rounding_line(
+            &order(r#""items":[{"sku":"A","qty":2}]"#),
+            exact("-0.010").expect("a decimal"),
+        );
         let expected = r#"{"currency":"EUR","items":[{"kind":"rounding","name":"Rounding","qty":1,"total":"-0.01"}],"totals":{"gross":"-0.01"}}"#;
-        assert_eq!(Some(line), Order::read(&json::parse(expected.as_bytes()).expect("JSON")));
+        assert_eq!(
+            Some(line),
+            Order::read(&json::parse(expected.as_bytes()).expect("JSON"))
+        );
     }
 }

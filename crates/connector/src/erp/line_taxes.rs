@@ -14,15 +14,18 @@ pub const INTRA_EU: &str = "K";
 pub const EXPORT: &str = "G";
 
 const EU: [&str; 27] = [
-    "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IT", "LT", "LU", "LV",
-    "MT", "NL", "PL", "PT", "RO", "SE", "SI", "SK",
+    "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IT",
+    "LT", "LU", "LV", "MT", "NL", "PL", "PT", "RO", "SE", "SI", "SK",
 ];
 
 /// The country that determines the taxes: the shipping address's, or else the billing address's.
 #[must_use]
 pub fn country(order: &Order) -> Option<&str> {
     let addresses = [&order.shipping_address, &order.billing_address];
-    addresses.into_iter().flatten().find_map(|address| address.country.as_deref())
+    addresses
+        .into_iter()
+        .flatten()
+        .find_map(|address| address.country.as_deref())
 }
 
 /// Splits lines that are taxed in proportion, and gives untaxed lines the rate 0.
@@ -33,23 +36,46 @@ pub fn restated(mut order: Order) -> Order {
     }
     let category = exemption(&order);
     let items = std::mem::take(&mut order.items);
-    order.items = items.into_iter().flat_map(|line| split(&line, &order).unwrap_or_else(|| vec![line])).collect();
+    order.items = items
+        .into_iter()
+        .flat_map(|line| split(&line, &order).unwrap_or_else(|| vec![line]))
+        .collect();
     // A gift card is a payment, and rounding is no turnover.
-    for line in order.items.iter_mut().filter(|line| !matches!(line.kind, LineKind::GiftCard | LineKind::Rounding)) {
+    for line in order
+        .items
+        .iter_mut()
+        .filter(|line| !matches!(line.kind, LineKind::GiftCard | LineKind::Rounding))
+    {
         if line.taxes.is_empty() {
-            line.taxes.push(Tax { rate: None, amount: Some(Decimal::ZERO), category: None });
+            line.taxes.push(Tax {
+                rate: None,
+                amount: Some(Decimal::ZERO),
+                category: None,
+            });
         }
-        if line.taxes.iter().all(is_zero) && line.taxes.iter().any(|tax| tax.rate.or(tax.amount).is_some()) {
+        if line.taxes.iter().all(is_zero)
+            && line
+                .taxes
+                .iter()
+                .any(|tax| tax.rate.or(tax.amount).is_some())
+        {
             let stated = line.taxes.iter().find_map(|tax| tax.category.clone());
             let category = stated.or_else(|| category.map(str::to_owned));
-            line.taxes = vec![Tax { rate: Some(Decimal::ZERO), amount: Some(Decimal::ZERO), category }];
+            line.taxes = vec![Tax {
+                rate: Some(Decimal::ZERO),
+                amount: Some(Decimal::ZERO),
+                category,
+            }];
         }
     }
     order
 }
 
 fn is_zero(tax: &Tax) -> bool {
-    [tax.rate, tax.amount].into_iter().flatten().all(|figure| figure.is_zero())
+    [tax.rate, tax.amount]
+        .into_iter()
+        .flatten()
+        .all(|figure| figure.is_zero())
 }
 
 /// Why the whole order is tax-free, as far as its destination and buyer show.
@@ -60,7 +86,13 @@ fn exemption(order: &Order) -> Option<&'static str> {
     if !EU.contains(&country(order)?) {
         return Some(EXPORT);
     }
-    let vat_number = order.customer.as_ref()?.business.as_ref()?.vat_number.as_deref()?;
+    let vat_number = order
+        .customer
+        .as_ref()?
+        .business
+        .as_ref()?
+        .vat_number
+        .as_deref()?;
     (!vat_number.trim().is_empty()).then_some(INTRA_EU)
 }
 
@@ -82,14 +114,20 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
         let rate = tax.rate? / Decimal::ONE_HUNDRED;
         let tax_amount = tax.amount?;
         if !tax_amount.is_zero() {
-            let included = if order.prices_include_tax { tax_amount } else { Decimal::ZERO };
+            let included = if order.prices_include_tax {
+                tax_amount
+            } else {
+                Decimal::ZERO
+            };
             parts.push((tax, tax_amount.checked_div(rate)?.checked_add(included)?));
             tolerance += minor_unit.checked_div(rate)? / Decimal::TWO;
         }
     }
     // Taxes that each apply to the whole line add up to a multiple of it.
     let bases = sum(parts.iter().map(|(_, base)| Some(*base)))?;
-    let error_if_stacked = bases.checked_sub(whole.checked_mul(Decimal::from(parts.len().max(2)))?)?.abs();
+    let error_if_stacked = bases
+        .checked_sub(whole.checked_mul(Decimal::from(parts.len().max(2)))?)?
+        .abs();
     let error = bases.checked_sub(whole)?.abs();
     if parts.is_empty() || error > tolerance || error >= error_if_stacked {
         return None;
@@ -99,9 +137,18 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
     let mut lines = Vec::new();
     let mut rest = whole;
     for (index, (tax, base)) in parts.iter().enumerate() {
-        let total = if index + 1 == parts.len() { rest } else { rounded(*base, currency.minor_digits()) };
+        let total = if index + 1 == parts.len() {
+            rest
+        } else {
+            rounded(*base, currency.minor_digits())
+        };
         rest -= total;
-        let mut part = OrderLine { unit_price: None, total: Some(total), taxes: vec![(*tax).clone()], ..line.clone() };
+        let mut part = OrderLine {
+            unit_price: None,
+            total: Some(total),
+            taxes: vec![(*tax).clone()],
+            ..line.clone()
+        };
         if index > 0 {
             part.parent_line_id = part.line_id.take();
         }
@@ -113,13 +160,22 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
 /// The line with this id, and the other parts that [`restated`] has split it into.
 #[must_use]
 pub fn parts<'a>(order: &'a Order, line_id: &str) -> Vec<&'a OrderLine> {
-    let mut lines = order.items.iter().skip_while(|line| line.line_id.as_deref() != Some(line_id));
-    let Some(first) = lines.next() else { return Vec::new() };
+    let mut lines = order
+        .items
+        .iter()
+        .skip_while(|line| line.line_id.as_deref() != Some(line_id));
+    let Some(first) = lines.next() else {
+        return Vec::new();
+    };
     let is_part = |line: &&OrderLine| {
         first.kind != LineKind::Product
-            && (line.kind, &line.line_id, line.parent_line_id.as_deref()) == (first.kind, &None, Some(line_id))
+            && (line.kind, &line.line_id, line.parent_line_id.as_deref())
+                == (first.kind, &None, Some(line_id))
     };
-    [first].into_iter().chain(lines.take_while(is_part)).collect()
+    [first]
+        .into_iter()
+        .chain(lines.take_while(is_part))
+        .collect()
 }
 
 #[cfg(test)]
@@ -132,10 +188,21 @@ mod tests {
     /// Each line as `total rate category`, with all its taxes.
     fn lines(fields: &str) -> Vec<String> {
         let text = format!(r#"{{"customerId":"c","currency":"EUR",{fields}}}"#);
-        let order = Order::read(&json::parse(text.as_bytes()).expect("JSON")).expect("it is an order");
+        let order =
+            Order::read(&json::parse(text.as_bytes()).expect("JSON")).expect("it is an order");
         let describe = |line: OrderLine| {
-            let tax = |tax: &Tax| format!(" {}{}", tax.rate.unwrap_or_default(), tax.category.as_deref().unwrap_or(""));
-            format!("{}{}", line.total.unwrap_or_default().normalize(), line.taxes.iter().map(tax).collect::<String>())
+            let tax = |tax: &Tax| {
+                format!(
+                    " {}{}",
+                    tax.rate.unwrap_or_default(),
+                    tax.category.as_deref().unwrap_or("")
+                )
+            };
+            format!(
+                "{}{}",
+                line.total.unwrap_or_default().normalize(),
+                line.taxes.iter().map(tax).collect::<String>()
+            )
         };
         restated(order).items.into_iter().map(describe).collect()
     }
@@ -143,19 +210,52 @@ mod tests {
     #[test]
     fn only_a_line_that_is_taxed_in_proportion_is_split() {
         for (kind, includes_tax, total, (high, low), expected) in [
-            ("shipping", false, "5", ("0.633333", "0.116667"), &["3.33 19", "1.67 7"][..]),
-            ("shipping", false, "5", ("0.63", "0.12"), &["3.32 19", "1.68 7"]),
-            ("shipping", true, "5.75", ("0.63", "0.12"), &["3.95 19", "1.8 7"]),
-            ("discount", false, "-5", ("-0.63", "-0.12"), &["-3.32 19", "-1.68 7"]),
+            (
+                "shipping",
+                false,
+                "5",
+                ("0.633333", "0.116667"),
+                &["3.33 19", "1.67 7"][..],
+            ),
+            (
+                "shipping",
+                false,
+                "5",
+                ("0.63", "0.12"),
+                &["3.32 19", "1.68 7"],
+            ),
+            (
+                "shipping",
+                true,
+                "5.75",
+                ("0.63", "0.12"),
+                &["3.95 19", "1.8 7"],
+            ),
+            (
+                "discount",
+                false,
+                "-5",
+                ("-0.63", "-0.12"),
+                &["-3.32 19", "-1.68 7"],
+            ),
             ("shipping", false, "5", ("0.95", "0"), &["5 19"]),
             // Both taxes apply to the whole line, as state and city taxes do.
             ("shipping", false, "5", ("0.95", "0.35"), &["5 19 7"]),
             ("shipping", false, "0.1", ("0.02", "0.01"), &["0.1 19 7"]),
             ("product", false, "5", ("0.63", "0.12"), &["5 19 7"]),
         ] {
-            let taxes = format!(r#"[{{"rate":19,"amount":"{high}"}},{{"rate":7,"amount":"{low}"}}]"#);
-            let line = format!(r#"{{"kind":"{kind}","name":"n","qty":1,"total":"{total}","taxes":{taxes}}}"#);
-            assert_eq!(lines(&format!(r#""pricesIncludeTax":{includes_tax},"items":[{line}]"#)), expected, "{line}");
+            let taxes =
+                format!(r#"[{{"rate":19,"amount":"{high}"}},{{"rate":7,"amount":"{low}"}}]"#);
+            let line = format!(
+                r#"{{"kind":"{kind}","name":"n","qty":1,"total":"{total}","taxes":{taxes}}}"#
+            );
+            assert_eq!(
+                lines(&format!(
+                    r#""pricesIncludeTax":{includes_tax},"items":[{line}]"#
+                )),
+                expected,
+                "{line}"
+            );
         }
     }
 
@@ -169,7 +269,10 @@ mod tests {
         };
         assert_eq!(order("AT", "ATU12345675", ""), ["9 0K"]);
         assert_eq!(order("AT", "", ""), ["9 0"]);
-        assert_eq!(order("CH", "", r#",{"kind":"gift_card","qty":1,"total":"-1"}"#), ["9 0G", "-1"]);
+        assert_eq!(
+            order("CH", "", r#",{"kind":"gift_card","qty":1,"total":"-1"}"#),
+            ["9 0G", "-1"]
+        );
         let taxed = r#",{"sku":"B","qty":1,"total":"1","taxes":[{"rate":20}]}"#;
         assert_eq!(order("AT", "ATU12345675", taxed), ["9 0", "1 20"]);
         // Without totals, the ERP applies its own taxes.

@@ -24,7 +24,8 @@ impl Mappings {
     /// [`Failure::Misconfigured`] if it is unreadable.
     pub fn read(stored: &str) -> Result<Mappings, Failure> {
         let all = serde_json::from_str(stored);
-        all.map(Mappings).map_err(|error| Failure::Misconfigured(format!("invalid mappings: {error}")))
+        all.map(Mappings)
+            .map_err(|error| Failure::Misconfigured(format!("invalid mappings: {error}")))
     }
 
     /// The stored form.
@@ -42,9 +43,14 @@ impl Mappings {
     /// The ERP's product code of goods: their mapping, or else their SKU. A variant has no code while
     /// only its SKU is mapped: the SKU is known to be wrong, and its target may be another size.
     #[must_use]
-    pub fn code_of<'a>(&'a self, sku: Option<&'a str>, variant_id: Option<&str>) -> Option<&'a str> {
+    pub fn code_of<'a>(
+        &'a self,
+        sku: Option<&'a str>,
+        variant_id: Option<&str>,
+    ) -> Option<&'a str> {
         let unmapped_sku = || sku.filter(|sku| self.get(&Source::Sku((*sku).to_owned())).is_none());
-        self.get(&Source::of_goods(sku, variant_id)?).or_else(unmapped_sku)
+        self.get(&Source::of_goods(sku, variant_id)?)
+            .or_else(unmapped_sku)
     }
 
     /// [`Mappings::code_of`] a product line.
@@ -63,7 +69,9 @@ impl Mappings {
 
     /// Every source with its target.
     pub fn all(&self) -> impl Iterator<Item = (Source, &str)> {
-        self.0.iter().filter_map(|(source, target)| Some((Source::from_text(source)?, target.as_str())))
+        self.0
+            .iter()
+            .filter_map(|(source, target)| Some((Source::from_text(source)?, target.as_str())))
     }
 }
 

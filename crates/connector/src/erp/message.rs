@@ -107,27 +107,44 @@ impl Notice<'_> {
     #[must_use]
     pub fn fields(self) -> Fields {
         match self {
-            Notice::OrderCancelled { reason } => Vec::from_iter(reason.map(|reason| ("reason", reason.into()))),
-            Notice::OrderReopened { order, held } => vec![("order", order.to_json()), ("held", Json::Bool(held))],
-            Notice::OrderAmended { order, previous, releases_hold } => vec![
+            Notice::OrderCancelled { reason } => {
+                Vec::from_iter(reason.map(|reason| ("reason", reason.into())))
+            }
+            Notice::OrderReopened { order, held } => {
+                vec![("order", order.to_json()), ("held", Json::Bool(held))]
+            }
+            Notice::OrderAmended {
+                order,
+                previous,
+                releases_hold,
+            } => vec![
                 ("order", order.to_json()),
                 ("previous", previous.to_json()),
                 ("releasesHold", Json::Bool(releases_hold)),
             ],
-            Notice::PaymentReceived { payment_id, payment, released_order } => {
+            Notice::PaymentReceived {
+                payment_id,
+                payment,
+                released_order,
+            } => {
                 let mut with_id = vec![("paymentId".into(), payment_id.into())];
                 with_id.extend(payment.to_json().fields_except("orderId"));
                 let mut fields = vec![("payment", Json::Object(with_id))];
                 if let Some(order) = released_order {
-                    fields.extend([("releasesHold", Json::Bool(true)), ("order", order.to_json())]);
+                    fields.extend([
+                        ("releasesHold", Json::Bool(true)),
+                        ("order", order.to_json()),
+                    ]);
                 }
                 fields
             }
             Notice::OrderSettled(settlement) => vec![("settlement", settlement.to_json())],
             Notice::RefundCreated(notice) => notice.fields(),
-            Notice::RefundWithdrawn(notice) => {
-                RefundNotice { refund: &without_reason(notice.refund), ..notice }.fields()
+            Notice::RefundWithdrawn(notice) => RefundNotice {
+                refund: &without_reason(notice.refund),
+                ..notice
             }
+            .fields(),
         }
     }
 }
@@ -136,7 +153,10 @@ impl RefundNotice<'_> {
     fn fields(self) -> Fields {
         let mut with_id = vec![("refundId".into(), self.refund_id.into())];
         with_id.extend(with_split(self.refund).fields_except("refundId"));
-        let earlier = self.earlier.iter().map(|entry| with_split(&without_reason(entry)));
+        let earlier = self
+            .earlier
+            .iter()
+            .map(|entry| with_split(&without_reason(entry)));
         vec![
             ("refund", Json::Object(with_id)),
             ("earlierRefunds", Json::Array(earlier.collect())),
@@ -146,7 +166,13 @@ impl RefundNotice<'_> {
 }
 
 fn without_reason(entry: &RefundEntry) -> RefundEntry {
-    RefundEntry { refund: Refund { reason: None, ..entry.refund.clone() }, ..entry.clone() }
+    RefundEntry {
+        refund: Refund {
+            reason: None,
+            ..entry.refund.clone()
+        },
+        ..entry.clone()
+    }
 }
 
 /// A refund as it was reported, followed by what it credits and repays.
@@ -156,7 +182,17 @@ fn with_split(entry: &RefundEntry) -> Json {
     fields.extend([
         ("creditedAmount".into(), amount(entry.credited())),
         ("repaidAmount".into(), amount(entry.split.repaid)),
-        ("creditedItems".into(), Json::Array(entry.split.items.iter().map(RefundedLine::to_json).collect())),
+        (
+            "creditedItems".into(),
+            Json::Array(
+                entry
+                    .split
+                    .items
+                    .iter()
+                    .map(RefundedLine::to_json)
+                    .collect(),
+            ),
+        ),
     ]);
     Json::Object(fields)
 }
@@ -164,8 +200,14 @@ fn with_split(entry: &RefundEntry) -> Json {
 /// A stored refund as far as it is a credit. One from before version 0.3 is all credit.
 fn credit(stored: &Json) -> Option<Refund> {
     let refund = Refund::read(stored)?;
-    let Some(amount) = stored.text("creditedAmount") else { return Some(refund) };
-    Some(Refund { amount: exact(amount)?, items: Vec::load(stored.get("creditedItems"))?, ..refund })
+    let Some(amount) = stored.text("creditedAmount") else {
+        return Some(refund);
+    };
+    Some(Refund {
+        amount: exact(amount)?,
+        items: Vec::load(stored.get("creditedItems"))?,
+        ..refund
+    })
 }
 
 /// A stored payload, parsed. A part is `None` if it is unreadable or absent. Any part can be absent,
@@ -212,7 +254,10 @@ impl Content {
             payment: payload.get("payment").and_then(Payment::read),
             refund_id: id("refund", "refundId"),
             refund: payload.get("refund").and_then(credit),
-            earlier_refunds: records(payload, "earlierRefunds").iter().map(credit).collect(),
+            earlier_refunds: records(payload, "earlierRefunds")
+                .iter()
+                .map(credit)
+                .collect(),
             held: flag("held"),
             releases_hold: flag("releasesHold"),
             settlement: payload.get("settlement").and_then(Settlement::read),
@@ -230,14 +275,22 @@ mod tests {
 
     fn partly_repaid() -> RefundEntry {
         let refund = body(r#"{"orderId":"o","amount":"1","currency":"EUR","reason":"late"}"#);
-        RefundEntry { id: None, refund, split: body(r#"{"repaid":"0.25","waived":"0"}"#) }
+        RefundEntry {
+            id: None,
+            refund,
+            split: body(r#"{"repaid":"0.25","waived":"0"}"#),
+        }
     }
 
     #[test]
     fn a_stored_refund_is_read_as_its_credit() {
         let entry = partly_repaid();
         assert_eq!(credit(&with_split(&entry)), entry.credit());
-        assert_eq!(credit(&entry.refund.to_json()), Some(entry.refund), "a payload of version 0.2");
+        assert_eq!(
+            credit(&entry.refund.to_json()),
+            Some(entry.refund),
+            "a payload of version 0.2"
+        );
     }
 
     #[test]
@@ -245,16 +298,43 @@ mod tests {
         let order: &Order = &body(r#"{"customerId":"c","currency":"EUR"}"#);
         let payment = &body(r#"{"orderId":"o","amount":"2","currency":"EUR","method":"cod"}"#);
         let refunds = [partly_repaid()];
-        let refund = RefundNotice { refund_id: "r", refund: &refunds[0], earlier: &refunds, order };
-        let paid = |released_order| Notice::PaymentReceived { payment_id: "p", payment, released_order };
-        let amended = Notice::OrderAmended { order, previous: order, releases_hold: false };
+        let refund = RefundNotice {
+            refund_id: "r",
+            refund: &refunds[0],
+            earlier: &refunds,
+            order,
+        };
+        let paid = |released_order| Notice::PaymentReceived {
+            payment_id: "p",
+            payment,
+            released_order,
+        };
+        let amended = Notice::OrderAmended {
+            order,
+            previous: order,
+            releases_hold: false,
+        };
         for (notice, expected) in [
             (Notice::OrderCancelled { reason: None }, "{}"),
-            (Notice::OrderCancelled { reason: Some("late") }, r#"{"reason":"late"}"#),
-            (Notice::OrderReopened { order, held: false }, r#"{"order":ORDER,"held":false}"#),
-            (amended, r#"{"order":ORDER,"previous":ORDER,"releasesHold":false}"#),
+            (
+                Notice::OrderCancelled {
+                    reason: Some("late"),
+                },
+                r#"{"reason":"late"}"#,
+            ),
+            (
+                Notice::OrderReopened { order, held: false },
+                r#"{"order":ORDER,"held":false}"#,
+            ),
+            (
+                amended,
+                r#"{"order":ORDER,"previous":ORDER,"releasesHold":false}"#,
+            ),
             (paid(None), r#"{"payment":PAYMENT}"#),
-            (paid(Some(order)), r#"{"payment":PAYMENT,"releasesHold":true,"order":ORDER}"#),
+            (
+                paid(Some(order)),
+                r#"{"payment":PAYMENT,"releasesHold":true,"order":ORDER}"#,
+            ),
             (
                 Notice::RefundCreated(refund),
                 r#"{"refund":{"refundId":"r",REFUND,"reason":"late",SPLIT},"earlierRefunds":[{REFUND,SPLIT}],"order":ORDER}"#,
@@ -266,10 +346,19 @@ mod tests {
         ] {
             let expected = expected
                 .replace("ORDER", &order.to_json().to_string())
-                .replace("PAYMENT", r#"{"paymentId":"p","amount":"2","currency":"EUR","method":"cod"}"#)
-                .replace("SPLIT", r#""creditedAmount":"0.75","repaidAmount":"0.25","creditedItems":[]"#)
+                .replace(
+                    "PAYMENT",
+                    r#"{"paymentId":"p","amount":"2","currency":"EUR","method":"cod"}"#,
+                )
+                .replace(
+                    "SPLIT",
+                    r#""creditedAmount":"0.75","repaidAmount":"0.25","creditedItems":[]"#,
+                )
                 .replace("REFUND", r#""orderId":"o","amount":"1","currency":"EUR""#);
-            let fields = notice.fields().into_iter().map(|(name, value)| (name.into(), value));
+            let fields = notice
+                .fields()
+                .into_iter()
+                .map(|(name, value)| (name.into(), value));
             assert_eq!(Json::Object(fields.collect()).to_string(), expected);
         }
     }

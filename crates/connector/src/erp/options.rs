@@ -21,12 +21,14 @@ pub trait GatewayOptions: Args + Serialize + DeserializeOwned {
     fn read(stored: &str) -> Result<Self, Failure> {
         let options = serde_json::from_str(stored).map_err(|error| error.to_string());
         let checked = options.and_then(|options: Self| options.check().map(|()| options));
-        checked.map_err(|text| Failure::Misconfigured(format!("invalid connection options: {text}")))
+        checked
+            .map_err(|text| Failure::Misconfigured(format!("invalid connection options: {text}")))
     }
 
     /// Validates command-line options and returns the JSON to store.
     fn write(given: &ArgMatches) -> Result<String, Failure> {
-        let options = Self::from_arg_matches(given).map_err(|error| Failure::Misconfigured(error.to_string()))?;
+        let options = Self::from_arg_matches(given)
+            .map_err(|error| Failure::Misconfigured(error.to_string()))?;
         options.check().map_err(Failure::Misconfigured)?;
         Ok(serde_json::to_string(&options).expect("options always serialise to JSON"))
     }

@@ -33,18 +33,39 @@ pub struct Booking {
 /// The payment in a message.
 pub fn read(delivery: &Outgoing) -> Result<Payment, Failure> {
     let payment = delivery.content.payment.clone();
-    payment.ok_or_else(|| Failure::Conflict("the stored message has no readable payment".to_owned()))
+    payment
+        .ok_or_else(|| Failure::Conflict("the stored message has no readable payment".to_owned()))
 }
 
 /// Decides from the options how a message's payment is recorded.
 pub fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failure> {
-    let Payment { amount, currency, method, reference, paid_at, order_id: _ } = read(delivery)?;
+    let Payment {
+        amount,
+        currency,
+        method,
+        reference,
+        paid_at,
+        order_id: _,
+    } = read(delivery)?;
     let named = |key: &str| options.journals.iter().find(|Named(name, _)| name == key);
-    let Some(Named(_, journal)) = named(&format!("{currency}:{method}")).or_else(|| named(&method)) else {
-        return Ok(if options.payments == Payments::Note { Entry::Note } else { Entry::Nothing });
+    let Some(Named(_, journal)) = named(&format!("{currency}:{method}")).or_else(|| named(&method))
+    else {
+        return Ok(if options.payments == Payments::Note {
+            Entry::Note
+        } else {
+            Entry::Nothing
+        });
     };
-    let ours = delivery.content.payment_id.as_deref().unwrap_or(&delivery.message_id);
-    let day = options.day(paid_at.or(delivery.content.occurred_at).unwrap_or(delivery.now));
+    let ours = delivery
+        .content
+        .payment_id
+        .as_deref()
+        .unwrap_or(&delivery.message_id);
+    let day = options.day(
+        paid_at
+            .or(delivery.content.occurred_at)
+            .unwrap_or(delivery.now),
+    );
     Ok(Entry::Booking(Booking {
         journal: i64::from(*journal),
         name: reference.unwrap_or_else(|| ours.to_owned()),
@@ -56,7 +77,10 @@ pub fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failur
 /// Whether the ERP may have this payment under another `reference`. After a restore the shop
 /// resends older payments, and may have changed their transaction id since.
 pub fn may_be_renamed(delivery: &Outgoing) -> Result<bool, Failure> {
-    Ok(read(delivery)?.paid_at.zip(delivery.restored_at).is_some_and(|(paid_at, restored_at)| paid_at <= restored_at))
+    Ok(read(delivery)?
+        .paid_at
+        .zip(delivery.restored_at)
+        .is_some_and(|(paid_at, restored_at)| paid_at <= restored_at))
 }
 
 /// The sale already has a payment that may be this one. An operator has to check.

@@ -62,8 +62,14 @@ impl SaleOptions {
         check_names("--unit", &self.units)?;
         check_names("--tax", &self.taxes)?;
         tax::check(&self.taxes)?;
-        if let Some(name) = self.time_zone.as_ref().filter(|name| name.parse::<Tz>().is_err()) {
-            return Err(format!("unknown time zone '{name}'; use a name such as Europe/Berlin"));
+        if let Some(name) = self
+            .time_zone
+            .as_ref()
+            .filter(|name| name.parse::<Tz>().is_err())
+        {
+            return Err(format!(
+                "unknown time zone '{name}'; use a name such as Europe/Berlin"
+            ));
         }
         self.skus.check()
     }
@@ -71,7 +77,10 @@ impl SaleOptions {
     /// The shop's time zone.
     #[must_use]
     pub fn zone(&self) -> Tz {
-        self.time_zone.as_ref().and_then(|name| name.parse().ok()).unwrap_or(Tz::UTC)
+        self.time_zone
+            .as_ref()
+            .and_then(|name| name.parse().ok())
+            .unwrap_or(Tz::UTC)
     }
 
     /// The shop's date at a moment.
@@ -84,10 +93,16 @@ impl SaleOptions {
     pub fn apply(&mut self, mappings: &str) -> Result<(), Failure> {
         for (source, target) in Mappings::read(mappings)?.all() {
             match source {
-                Source::Sku(_) | Source::Variant(_) => self.skus.goods.set(&source, Some(target.to_owned())),
+                Source::Sku(_) | Source::Variant(_) => {
+                    self.skus.goods.set(&source, Some(target.to_owned()))
+                }
                 Source::Line(kind) => self.skus.set(kind, target),
                 Source::Tax(name) => {
-                    let invalid = |_| Failure::Misconfigured(format!("the mapping of the tax {name} is not an id"));
+                    let invalid = |_| {
+                        Failure::Misconfigured(format!(
+                            "the mapping of the tax {name} is not an id"
+                        ))
+                    };
                     let id = target.parse().map_err(invalid)?;
                     tax::choose(&mut self.taxes, Named(name, id));
                 }
@@ -98,10 +113,14 @@ impl SaleOptions {
 
     /// Checks that the chosen warehouses are among the ERP's, because an unknown one looks empty.
     pub fn check_warehouses(&self, known: &[i64]) -> Result<(), Failure> {
-        match self.warehouses.iter().find(|id| !known.contains(&i64::from(**id))) {
-            Some(id) => {
-                Err(Failure::Misconfigured(format!("--warehouse {id} names no warehouse; the ERP has {known:?}")))
-            }
+        match self
+            .warehouses
+            .iter()
+            .find(|id| !known.contains(&i64::from(**id)))
+        {
+            Some(id) => Err(Failure::Misconfigured(format!(
+                "--warehouse {id} names no warehouse; the ERP has {known:?}"
+            ))),
             None => Ok(()),
         }
     }
@@ -109,7 +128,11 @@ impl SaleOptions {
     /// The state to which a sale is advanced. One that is held for its payment is not confirmed.
     #[must_use]
     pub fn target_of(&self, is_held: bool) -> Target {
-        if is_held && self.target == Target::Confirmed { Target::Quotation } else { self.target }
+        if is_held && self.target == Target::Confirmed {
+            Target::Quotation
+        } else {
+            self.target
+        }
     }
 
     /// How an unknown outcome of a payment is resolved. Notes, and payments in Tryton, are not
@@ -190,7 +213,9 @@ impl Skus {
         if line.kind == LineKind::Product {
             return self.goods.code_of_line(line);
         }
-        self.all().find(|(known, _)| *known == line.kind.as_str()).map(|(_, sku)| sku)
+        self.all()
+            .find(|(known, _)| *known == line.kind.as_str())
+            .map(|(_, sku)| sku)
     }
 
     /// [`Skus::code_of`] a line that is being entered in the ERP.
@@ -200,7 +225,9 @@ impl Skus {
     pub fn code_to_enter<'a>(&'a self, line: &'a OrderLine) -> Result<Option<&'a str>, Failure> {
         match (self.code_of(line), &line.sku) {
             (None, Some(sku)) if line.kind == LineKind::Product => {
-                let detail = format!("the mapping of the SKU {sku} does not cover its variants; map this one");
+                let detail = format!(
+                    "the mapping of the SKU {sku} does not cover its variants; map this one"
+                );
                 Err(Failure::no_product(line, detail))
             }
             (code, _) => Ok(code),
@@ -241,7 +268,8 @@ impl Skus {
             ("deposit", &self.deposit),
             ("rounding", &self.rounding),
         ];
-        all.into_iter().filter_map(|(kind, sku)| Some((kind, sku.as_deref()?)))
+        all.into_iter()
+            .filter_map(|(kind, sku)| Some((kind, sku.as_deref()?)))
     }
 }
 

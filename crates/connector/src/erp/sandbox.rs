@@ -9,7 +9,9 @@ use async_trait::async_trait;
 use model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::{Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification};
+use super::{
+    Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification,
+};
 use crate::Settings;
 
 /// The connection kind.
@@ -81,15 +83,21 @@ model::token_enum! {
 impl InjectedFault {
     /// A misspelt fault is an error, so that it is not silently ignored.
     fn requested_by(delivery: &Outgoing) -> Result<Option<InjectedFault>, Failure> {
-        let extensions = delivery.content.order.as_ref().and_then(|order| order.extensions.as_ref());
+        let extensions = delivery
+            .content
+            .order
+            .as_ref()
+            .and_then(|order| order.extensions.as_ref());
         let Some(name) = extensions.and_then(|extensions| extensions.get(FAULT_FIELD)) else {
             return Ok(None);
         };
         let fault = name.as_text().and_then(InjectedFault::from_text);
         let known = InjectedFault::TEXTS.join(", ");
-        fault
-            .map(Some)
-            .ok_or_else(|| Failure::Rejected(format!("unknown {FAULT_FIELD} {name}; expected one of: {known}")))
+        fault.map(Some).ok_or_else(|| {
+            Failure::Rejected(format!(
+                "unknown {FAULT_FIELD} {name}; expected one of: {known}"
+            ))
+        })
     }
 }
 
@@ -105,7 +113,11 @@ impl Sandbox {
         }
         let known = orders.insert(self.key(delivery), false).is_some();
         let number = Some(number_of(delivery));
-        if known { Receipt::already_there(number) } else { Receipt::created(number) }
+        if known {
+            Receipt::already_there(number)
+        } else {
+            Receipt::created(number)
+        }
     }
 
     async fn create_order(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
@@ -113,21 +125,24 @@ impl Sandbox {
             Some(InjectedFault::LostResponse) => match self.store(delivery) {
                 known @ Receipt { before: true, .. } => Ok(known),
                 _ => Err(Failure::Unknown(
-                    "the sandbox accepted the order and lost the response (injected fault)".to_owned(),
+                    "the sandbox accepted the order and lost the response (injected fault)"
+                        .to_owned(),
                 )),
             },
-            Some(InjectedFault::Down) if delivery.number <= DOWN_FOR => {
-                Err(Failure::NotDelivered("the sandbox is down (injected fault)".to_owned()))
-            }
+            Some(InjectedFault::Down) if delivery.number <= DOWN_FOR => Err(Failure::NotDelivered(
+                "the sandbox is down (injected fault)".to_owned(),
+            )),
             Some(InjectedFault::Down) | None => Ok(self.store(delivery)),
-            Some(InjectedFault::Reject) => {
-                Err(Failure::Rejected("the sandbox rejected the order (injected fault)".to_owned()))
-            }
+            Some(InjectedFault::Reject) => Err(Failure::Rejected(
+                "the sandbox rejected the order (injected fault)".to_owned(),
+            )),
             Some(InjectedFault::Slow) => {
                 tokio::time::sleep(SLOW).await;
                 Ok(self.store(delivery))
             }
-            Some(InjectedFault::Duplicate) => Ok(Receipt::already_there(self.store(delivery).erp_reference)),
+            Some(InjectedFault::Duplicate) => {
+                Ok(Receipt::already_there(self.store(delivery).erp_reference))
+            }
         }
     }
 
@@ -156,7 +171,11 @@ fn number_of(delivery: &Outgoing) -> String {
 #[async_trait]
 impl Gateway for Sandbox {
     fn verification(&self, message_type: MessageType) -> Verification {
-        if message_type.is_export() { Verification::LookupThenSend } else { Verification::Resend }
+        if message_type.is_export() {
+            Verification::LookupThenSend
+        } else {
+            Verification::Resend
+        }
     }
 
     async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
@@ -170,7 +189,9 @@ impl Gateway for Sandbox {
 
     async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         match delivery.message_type {
-            MessageType::OrderCreated | MessageType::OrderReplaced => self.create_order(delivery).await,
+            MessageType::OrderCreated | MessageType::OrderReplaced => {
+                self.create_order(delivery).await
+            }
             MessageType::OrderCancelled => Ok(self.cancel(delivery)),
             MessageType::OrderReopened => Ok(Receipt::created(self.store(delivery).erp_reference)),
             MessageType::OrderAmended

@@ -61,7 +61,9 @@ impl Bookkeeping {
         match self.invoice.filter(|_| ledger.state.is_in_erp()) {
             None => false,
             Some(InvoiceWhen::Shipped) => has_shipped(ledger),
-            Some(InvoiceWhen::Paid) => has_shipped(ledger) || (ledger.balance().is_paid() && ledger.stop().is_none()),
+            Some(InvoiceWhen::Paid) => {
+                has_shipped(ledger) || (ledger.balance().is_paid() && ledger.stop().is_none())
+            }
         }
     }
 }
@@ -75,7 +77,9 @@ pub fn with_start(options: String, previous: &str, now: Timestamp) -> String {
     }
     let old = Bookkeeping::read(previous);
     new.invoice_since = new.invoice.map(|_| old.invoice_since.unwrap_or(now));
-    new.pay_out_since = new.pay_out_refunds.then(|| old.pay_out_since.unwrap_or(now));
+    new.pay_out_since = new
+        .pay_out_refunds
+        .then(|| old.pay_out_since.unwrap_or(now));
     let mut options: Value = serde_json::from_str(&options).expect("it has just been read");
     options[FIELD] = json!(new);
     options.to_string()
@@ -127,11 +131,21 @@ mod tests {
     #[test]
     fn an_option_starts_when_it_is_switched_on() {
         let hour = |hours| Timestamp::default() + Duration::from_hours(hours);
-        let first = with_start(json!({FIELD: {"invoice": "shipped"}}).to_string(), "{}", hour(1));
+        let first = with_start(
+            json!({FIELD: {"invoice": "shipped"}}).to_string(),
+            "{}",
+            hour(1),
+        );
         let both = json!({FIELD: {"invoice": "paid", "payOutRefunds": true}}).to_string();
         let second = Bookkeeping::read(&with_start(both, &first, hour(2)));
-        assert_eq!([0, 1, 2].map(|at| second.invoices_at(hour(at))), [false, true, true]);
-        assert_eq!([0, 1, 2].map(|at| second.pays_out_at(hour(at))), [false, false, true]);
+        assert_eq!(
+            [0, 1, 2].map(|at| second.invoices_at(hour(at))),
+            [false, true, true]
+        );
+        assert_eq!(
+            [0, 1, 2].map(|at| second.pays_out_at(hour(at))),
+            [false, false, true]
+        );
         assert_eq!(with_start("{}".to_owned(), &first, hour(3)), "{}");
     }
 }

@@ -44,8 +44,17 @@ impl Tax {
     /// Normalises the rate, and takes the country from the name.
     #[must_use]
     pub fn new(id: i64, name: String, rate: Decimal, included: bool) -> Tax {
-        let country = name.split_whitespace().find(|word| is_country(word)).map(str::to_owned);
-        Tax { id, name, rate: rate.normalize(), included, country }
+        let country = name
+            .split_whitespace()
+            .find(|word| is_country(word))
+            .map(str::to_owned);
+        Tax {
+            id,
+            name,
+            rate: rate.normalize(),
+            included,
+            country,
+        }
     }
 }
 
@@ -54,7 +63,9 @@ pub fn check(choices: &[Named]) -> Result<(), String> {
     let mut known = BTreeMap::new();
     for Named(name, _) in choices {
         if let Some(before) = known.insert(parse_tax(name)?, name) {
-            return Err(format!("the rate {before} is given twice, also as {name}; choose one tax for it"));
+            return Err(format!(
+                "the rate {before} is given twice, also as {name}; choose one tax for it"
+            ));
         }
     }
     Ok(())
@@ -62,7 +73,9 @@ pub fn check(choices: &[Named]) -> Result<(), String> {
 
 /// The choice for a rate, in one scope or in general.
 fn chosen<'a>(choices: &'a [Named], scope: Option<&str>, rate: Decimal) -> Option<&'a Named> {
-    choices.iter().find(|Named(name, _)| key(name).0 == scope && exact(key(name).1) == Some(rate))
+    choices
+        .iter()
+        .find(|Named(name, _)| key(name).0 == scope && exact(key(name).1) == Some(rate))
 }
 
 /// The tax that a choice names. Fails if the ERP has no such tax with the choice's rate.
@@ -70,8 +83,13 @@ fn configured<'a>(taxes: &'a [Tax], Named(name, id): &Named) -> Result<&'a Tax, 
     let rate = key(name).1;
     match taxes.iter().find(|tax| tax.id == i64::from(*id)) {
         Some(tax) if Some(tax.rate) == exact(rate) => Ok(tax),
-        Some(tax) => Err(format!("--tax {name}={id} names '{}', which has {} %; choose another", tax.name, tax.rate)),
-        None => Err(format!("--tax {name}={id} names no active sales tax of the ERP; choose another")),
+        Some(tax) => Err(format!(
+            "--tax {name}={id} names '{}', which has {} %; choose another",
+            tax.name, tax.rate
+        )),
+        None => Err(format!(
+            "--tax {name}={id} names no active sales tax of the ERP; choose another"
+        )),
     }
 }
 
@@ -90,7 +108,12 @@ impl<'a> TaxResolver<'a> {
     /// `choices` are the connection's `--tax` options.
     #[must_use]
     pub fn new(order: &'a Order, taxes: &'a [Tax], choices: &'a [Named]) -> TaxResolver<'a> {
-        TaxResolver { taxes, country: country(order), choices, found: RefCell::default() }
+        TaxResolver {
+            taxes,
+            country: country(order),
+            choices,
+            found: RefCell::default(),
+        }
     }
 
     /// The ERP's taxes for a line.
@@ -100,14 +123,18 @@ impl<'a> TaxResolver<'a> {
     /// operator has to choose one.
     pub fn of_line(&self, line: &OrderLine) -> Result<Vec<&'a Tax>, Failure> {
         if self.taxes.len() > MAX_TAXES {
-            let text = format!("the ERP has more than {MAX_TAXES} sales taxes; archive the unused ones");
+            let text =
+                format!("the ERP has more than {MAX_TAXES} sales taxes; archive the unused ones");
             return Err(Failure::Misconfigured(text));
         }
-        let exemption = line.taxes.iter().find_map(|tax| match tax.category.as_deref()? {
-            INTRA_EU => Some(EU_SCOPE),
-            EXPORT => Some(EXPORT_SCOPE),
-            _ => None,
-        });
+        let exemption = line
+            .taxes
+            .iter()
+            .find_map(|tax| match tax.category.as_deref()? {
+                INTRA_EU => Some(EU_SCOPE),
+                EXPORT => Some(EXPORT_SCOPE),
+                _ => None,
+            });
         let mut taxes = Vec::new();
         for rate in tax_rates(line)? {
             let wanted = (rate, exemption.filter(|_| rate.is_zero()));
@@ -119,7 +146,9 @@ impl<'a> TaxResolver<'a> {
                 }
             };
             if tax.is_none() && !rate.is_zero() {
-                return Err(Failure::Rejected(format!("the ERP has no tax of {rate} % on sales; create it there")));
+                return Err(Failure::Rejected(format!(
+                    "the ERP has no tax of {rate} % on sales; create it there"
+                )));
             }
             taxes.extend(tax);
         }
@@ -128,10 +157,20 @@ impl<'a> TaxResolver<'a> {
 
     /// Asks for a choice in the narrowest scope, so that it does not decide for other countries.
     fn unmapped(&self, (rate, exemption): Wanted, detail: String) -> Failure {
-        let overriding = self.country.filter(|country| chosen(self.choices, Some(country), rate).is_some());
-        let scope = overriding.or(exemption).or(self.country).map(|scope| format!("{scope}:")).unwrap_or_default();
+        let overriding = self
+            .country
+            .filter(|country| chosen(self.choices, Some(country), rate).is_some());
+        let scope = overriding
+            .or(exemption)
+            .or(self.country)
+            .map(|scope| format!("{scope}:"))
+            .unwrap_or_default();
         let missing = Source::Tax(format!("{scope}{}", rate.normalize()));
-        Failure::Unmapped { missing, kind: FailureKind::Conflict, detail }
+        Failure::Unmapped {
+            missing,
+            kind: FailureKind::Conflict,
+            detail,
+        }
     }
 }
 
@@ -145,8 +184,15 @@ pub(super) fn choose(choices: &mut Vec<Named>, choice: Named) {
 /// The taxes that can be chosen for `name`, such as `DE:19`.
 #[must_use]
 pub fn candidates(taxes: &[Tax], name: &str) -> Vec<Candidate> {
-    let matching = taxes.iter().filter(|tax| Some(tax.rate) == exact(key(name).1));
-    matching.map(|tax| Candidate { target: tax.id.to_string(), name: tax.name.clone() }).collect()
+    let matching = taxes
+        .iter()
+        .filter(|tax| Some(tax.rate) == exact(key(name).1));
+    matching
+        .map(|tax| Candidate {
+            target: tax.id.to_string(),
+            name: tax.name.clone(),
+        })
+        .collect()
 }
 
 /// The most specific choice, or else the only tax of the rate. The error says what to choose.
@@ -156,13 +202,28 @@ fn of_rate<'a>(
     country: Option<&str>,
     choices: &[Named],
 ) -> Result<Option<&'a Tax>, String> {
-    let mut scopes = [country, exemption].into_iter().flatten().map(Some).chain([None]);
+    let mut scopes = [country, exemption]
+        .into_iter()
+        .flatten()
+        .map(Some)
+        .chain([None]);
     if let Some(choice) = scopes.find_map(|scope| chosen(choices, scope, rate)) {
         return configured(taxes, choice).map(Some);
     }
     let matching: Vec<&Tax> = taxes.iter().filter(|tax| tax.rate == rate).collect();
-    let options = |scope| matching.iter().map(|tax| as_option(tax, scope)).collect::<Vec<_>>().join(", ");
-    let is_foreign = |tax: &Tax| tax.country.as_deref().zip(country).is_some_and(|(named, ours)| named != ours);
+    let options = |scope| {
+        matching
+            .iter()
+            .map(|tax| as_option(tax, scope))
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    let is_foreign = |tax: &Tax| {
+        tax.country
+            .as_deref()
+            .zip(country)
+            .is_some_and(|(named, ours)| named != ours)
+    };
     match matching.as_slice() {
         [] => Ok(None),
         _ if exemption == Some(EU_SCOPE) => Err(format!(
@@ -179,10 +240,13 @@ fn of_rate<'a>(
         )),
         [tax] => Ok(Some(tax)),
         _ => {
-            let alone = country.map(|country| format!("; for {country} only, use --tax {country}:{rate}=ID"));
+            let alone = country
+                .map(|country| format!("; for {country} only, use --tax {country}:{rate}=ID"));
             let each = options(None);
             let alone = alone.unwrap_or_default();
-            Err(format!("the ERP has several matching taxes; choose one: {each}{alone}"))
+            Err(format!(
+                "the ERP has several matching taxes; choose one: {each}{alone}"
+            ))
         }
     }
 }
@@ -196,8 +260,16 @@ fn as_option(Tax { id, name, rate, .. }: &Tax, scope: Option<&str>) -> String {
 /// What would make orders fail: choices that name no matching tax, and a standard rate that cannot
 /// be resolved in the seller's own country.
 #[must_use]
-pub fn problems(taxes: &[Tax], choices: &[Named], standard_rate: Option<Decimal>, home: Option<&str>) -> Vec<String> {
-    let mut problems: Vec<String> = choices.iter().filter_map(|choice| configured(taxes, choice).err()).collect();
+pub fn problems(
+    taxes: &[Tax],
+    choices: &[Named],
+    standard_rate: Option<Decimal>,
+    home: Option<&str>,
+) -> Vec<String> {
+    let mut problems: Vec<String> = choices
+        .iter()
+        .filter_map(|choice| configured(taxes, choice).err())
+        .collect();
     let at_home = standard_rate.and_then(|rate| of_rate(taxes, (rate, None), home, choices).err());
     problems.extend(at_home.filter(|problem| !problems.contains(problem)));
     problems
@@ -207,13 +279,23 @@ pub fn problems(taxes: &[Tax], choices: &[Named], standard_rate: Option<Decimal>
 /// tax-free orders.
 #[must_use]
 pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
-    let rates: BTreeSet<Decimal> = taxes.iter().map(|tax| tax.rate).filter(|rate| !rate.is_zero()).collect();
+    let rates: BTreeSet<Decimal> = taxes
+        .iter()
+        .map(|tax| tax.rate)
+        .filter(|rate| !rate.is_zero())
+        .collect();
     let of = |rate: Decimal| {
         let matching: Vec<&Tax> = taxes.iter().filter(|tax| tax.rate == rate).collect();
         let is_named = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
-        let general = chosen(choices, None, rate).is_some_and(|choice| configured(taxes, choice).is_ok());
-        let open = matching.iter().filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
-        let open = open.map(|tax| as_option(tax, tax.country.as_deref())).collect::<Vec<_>>().join(" ");
+        let general =
+            chosen(choices, None, rate).is_some_and(|choice| configured(taxes, choice).is_ok());
+        let open = matching
+            .iter()
+            .filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
+        let open = open
+            .map(|tax| as_option(tax, tax.country.as_deref()))
+            .collect::<Vec<_>>()
+            .join(" ");
         let question = if general {
             format!("a country may need its own tax of {rate} %")
         } else {
@@ -221,13 +303,21 @@ pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
         };
         (matching.len() > 1 && !open.is_empty()).then(|| format!("{question}: {open}"))
     };
-    rates.into_iter().filter_map(of).chain(tax_free_choice(taxes, choices)).collect()
+    rates
+        .into_iter()
+        .filter_map(of)
+        .chain(tax_free_choice(taxes, choices))
+        .collect()
 }
 
 fn tax_free_choice(taxes: &[Tax], choices: &[Named]) -> Option<String> {
     let zero = taxes.iter().filter(|tax| tax.rate.is_zero());
-    let zero: Vec<String> = zero.map(|tax| format!("{} ('{}')", tax.id, tax.name)).collect();
-    let is_chosen = choices.iter().any(|Named(name, _)| exact(key(name).1) == Some(Decimal::ZERO));
+    let zero: Vec<String> = zero
+        .map(|tax| format!("{} ('{}')", tax.id, tax.name))
+        .collect();
+    let is_chosen = choices
+        .iter()
+        .any(|Named(name, _)| exact(key(name).1) == Some(Decimal::ZERO));
     (!zero.is_empty() && !is_chosen).then(|| {
         format!(
             "for tax-free orders, choose --tax EU:0=ID (businesses in the EU) and --tax EXPORT:0=ID (outside the EU) \
@@ -245,7 +335,9 @@ mod tests {
     use crate::erp::options::Named;
 
     fn taxes() -> Vec<Tax> {
-        let tax = |id, name: &str, rate: i64, included| Tax::new(id, name.to_owned(), rate.into(), included);
+        let tax = |id, name: &str, rate: i64, included| {
+            Tax::new(id, name.to_owned(), rate.into(), included)
+        };
         vec![
             tax(14, "21%", 21, false),
             tax(57, "21.0% ES VAT", 21, false),
@@ -260,7 +352,9 @@ mod tests {
     }
 
     fn named(all: &[&str]) -> Vec<Named> {
-        all.iter().map(|text| text.parse().expect("it can be read")).collect()
+        all.iter()
+            .map(|text| text.parse().expect("it can be read"))
+            .collect()
     }
 
     #[test]
@@ -286,13 +380,24 @@ mod tests {
             (0, Some("EU"), Some("AT"), &zero, Ok(Some(11))),
             (0, Some("EXPORT"), Some("CH"), &zero, Ok(Some(10))),
             (0, None, Some("AT"), &zero, Ok(None)),
-            (0, Some("EU"), Some("AT"), &["EU:0=11", "AT:0=10"], Ok(Some(10))),
+            (
+                0,
+                Some("EU"),
+                Some("AT"),
+                &["EU:0=11", "AT:0=10"],
+                Ok(Some(10)),
+            ),
             (0, Some("EU"), Some("AT"), &["0=10"], Ok(Some(10))),
             (0, Some("EU"), Some("AT"), &[], Err(())),
             (0, Some("EXPORT"), Some("US"), &[], Ok(None)),
         ] {
             let taxes = taxes();
-            let tax = of_rate(&taxes, (Decimal::from(rate), exemption), country, &named(choices));
+            let tax = of_rate(
+                &taxes,
+                (Decimal::from(rate), exemption),
+                country,
+                &named(choices),
+            );
             let tax = tax.map(|tax| tax.map(|tax| tax.id)).map_err(drop);
             assert_eq!(tax, found, "{rate} {exemption:?} {country:?} {choices:?}");
         }
@@ -300,30 +405,61 @@ mod tests {
 
     #[test]
     fn open_choices_are_shown_as_options() {
-        let with = |more: &[&str]| choices(&taxes(), &named(&[&["19=18", "CY:19=19"], more].concat()));
-        let all = "--tax 21=14 ('21%') --tax ES:21=57 ('21.0% ES VAT') --tax NL:21=58 ('21.0% NL VAT')";
-        let open = format!("the ERP has several taxes of 21 %; choose one, or one for each country: {all}");
+        let with =
+            |more: &[&str]| choices(&taxes(), &named(&[&["19=18", "CY:19=19"], more].concat()));
+        let all =
+            "--tax 21=14 ('21%') --tax ES:21=57 ('21.0% ES VAT') --tax NL:21=58 ('21.0% NL VAT')";
+        let open = format!(
+            "the ERP has several taxes of 21 %; choose one, or one for each country: {all}"
+        );
         assert_eq!(with(&["EU:0=11"]), [open]);
         let rest = "a country may need its own tax of 21 %: --tax NL:21=58 ('21.0% NL VAT')";
         assert_eq!(with(&["EU:0=11", "21=14", "ES:21=57"]), [rest]);
         let zero = with(&["21=14", "ES:21=57", "NL:21=58"]);
-        assert!(matches!(&zero[..], [one] if one.ends_with("from: 10 ('0% export') 11 ('0% EU')")), "{zero:?}");
+        assert!(
+            matches!(&zero[..], [one] if one.ends_with("from: 10 ('0% export') 11 ('0% EU')")),
+            "{zero:?}"
+        );
     }
 
     #[test]
     fn wrong_choices_and_an_ambiguous_standard_rate_are_problems() {
-        let with = |choices: &[&str]| problems(&taxes(), &named(choices), Some(19.into()), Some("DE"));
+        let with =
+            |choices: &[&str]| problems(&taxes(), &named(choices), Some(19.into()), Some("DE"));
         assert_eq!(with(&["19=18"]), [""; 0]);
-        assert_eq!(with(&["19=17"]), ["--tax 19=17 names '12%', which has 12 %; choose another"]);
-        assert_eq!(with(&["19=18", "7=99"]), ["--tax 7=99 names no active sales tax of the ERP; choose another"]);
+        assert_eq!(
+            with(&["19=17"]),
+            ["--tax 19=17 names '12%', which has 12 %; choose another"]
+        );
+        assert_eq!(
+            with(&["19=18", "7=99"]),
+            ["--tax 7=99 names no active sales tax of the ERP; choose another"]
+        );
         assert!(with(&[])[0].contains("choose one: --tax 19=18 ('19%')"));
     }
 
     #[test]
     fn invalid_and_duplicate_choices_are_rejected() {
-        assert_eq!(check(&named(&["21=1", "ES:21=2", "5.5=3", "EU:0=4", "EXPORT:0=5"])), Ok(()));
+        assert_eq!(
+            check(&named(&[
+                "21=1",
+                "ES:21=2",
+                "5.5=3",
+                "EU:0=4",
+                "EXPORT:0=5"
+            ])),
+            Ok(())
+        );
         let twice = [&["21=1", "21.0=2"][..], &["ES:21=1", "ES:21.00=2"]];
-        for wrong in [&["nineteen=1"][..], &["es:21=1"], &["XX:21=1"], &["EU:21=1"]].into_iter().chain(twice) {
+        for wrong in [
+            &["nineteen=1"][..],
+            &["es:21=1"],
+            &["XX:21=1"],
+            &["EU:21=1"],
+        ]
+        .into_iter()
+        .chain(twice)
+        {
             assert!(check(&named(wrong)).is_err(), "{wrong:?}");
         }
     }

@@ -11,25 +11,50 @@ use super::{Failure, Outgoing};
 #[must_use]
 pub fn comment(order: &Order) -> Option<String> {
     let addresses = [&order.shipping_address, &order.billing_address];
-    let pick_up = addresses.into_iter().flatten().find_map(|address| address.pickup_point_id.as_ref());
+    let pick_up = addresses
+        .into_iter()
+        .flatten()
+        .find_map(|address| address.pickup_point_id.as_ref());
     let payment = order.payment.as_ref().and_then(|payment| {
         // The amount is the order's total; actual payments are separate messages.
-        let OrderPayment { method, status, reference, amount: _, hold_until_paid: _ } = payment;
+        let OrderPayment {
+            method,
+            status,
+            reference,
+            amount: _,
+            hold_until_paid: _,
+        } = payment;
         let parts = [method, status, reference].into_iter().flatten();
-        let parts = parts.filter(|part| !part.is_empty()).map(String::as_str).collect::<Vec<_>>().join(", ");
+        let parts = parts
+            .filter(|part| !part.is_empty())
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
         (!parts.is_empty()).then(|| format!("Payment: {parts}"))
     });
-    joined([order.note.clone(), pick_up.map(|point| format!("Pick-up point: {point}")), payment])
+    joined([
+        order.note.clone(),
+        pick_up.map(|point| format!("Pick-up point: {point}")),
+        payment,
+    ])
 }
 
 /// A line's attributes, one per text line.
 #[must_use]
 pub fn attributes(line: &OrderLine) -> Option<String> {
-    joined(line.attributes.iter().map(|attribute| Some(format!("{}: {}", attribute.name, attribute.value))))
+    joined(
+        line.attributes
+            .iter()
+            .map(|attribute| Some(format!("{}: {}", attribute.name, attribute.value))),
+    )
 }
 
 fn joined(texts: impl IntoIterator<Item = Option<String>>) -> Option<String> {
-    let texts: Vec<String> = texts.into_iter().flatten().filter(|text| !text.is_empty()).collect();
+    let texts: Vec<String> = texts
+        .into_iter()
+        .flatten()
+        .filter(|text| !text.is_empty())
+        .collect();
     (!texts.is_empty()).then(|| texts.join("\n"))
 }
 
@@ -44,8 +69,9 @@ pub fn non_blank(text: &str) -> Option<&str> {
 pub fn customer_name(order: &Order) -> String {
     let named = |text: &Option<String>| non_blank(text.as_deref()?).map(str::to_owned);
     let customer = order.customer.as_ref();
-    let of_address =
-        |address: &Address| named(&address.company).or_else(|| person([&address.first_name, &address.last_name]));
+    let of_address = |address: &Address| {
+        named(&address.company).or_else(|| person([&address.first_name, &address.last_name]))
+    };
     customer
         .and_then(|customer| named(&customer.business.as_ref()?.name))
         .or_else(|| named(&customer?.name))
@@ -67,25 +93,46 @@ pub fn returning_customer(order: &Order) -> Option<&str> {
 /// The buyer's VAT number. It separates a company from the private person with the same account.
 #[must_use]
 pub fn vat_number(order: &Order) -> Option<&str> {
-    non_blank(order.customer.as_ref()?.business.as_ref()?.vat_number.as_deref()?)
+    non_blank(
+        order
+            .customer
+            .as_ref()?
+            .business
+            .as_ref()?
+            .vat_number
+            .as_deref()?,
+    )
 }
 
 /// Joins a first and a last name.
 #[must_use]
 pub fn person(names: [&Option<String>; 2]) -> Option<String> {
-    let names: Vec<&str> = names.into_iter().flatten().filter_map(|name| non_blank(name)).collect();
+    let names: Vec<&str> = names
+        .into_iter()
+        .flatten()
+        .filter_map(|name| non_blank(name))
+        .collect();
     (!names.is_empty()).then(|| names.join(" "))
 }
 
 /// Maps each line, and prefixes a rejection or conflict with the line's number (from 1).
-pub fn each_line<T>(order: &Order, make: impl Fn(&OrderLine) -> Result<T, Failure>) -> Result<Vec<T>, Failure> {
+pub fn each_line<T>(
+    order: &Order,
+    make: impl Fn(&OrderLine) -> Result<T, Failure>,
+) -> Result<Vec<T>, Failure> {
     let numbered = |(number, line)| {
         make(line).map_err(|failure| match failure {
             Failure::Rejected(text) => Failure::Rejected(format!("item {number}: {text}")),
             Failure::Conflict(text) => Failure::Conflict(format!("item {number}: {text}")),
-            Failure::Unmapped { missing, kind, detail } => {
-                Failure::Unmapped { missing, kind, detail: format!("item {number}: {detail}") }
-            }
+            Failure::Unmapped {
+                missing,
+                kind,
+                detail,
+            } => Failure::Unmapped {
+                missing,
+                kind,
+                detail: format!("item {number}: {detail}"),
+            },
             other => other,
         })
     };
@@ -100,8 +147,14 @@ pub const PAYMENT: &str = "Payment received:";
 pub fn markers(delivery: &Outgoing) -> Result<Vec<String>, Failure> {
     let note = payment(delivery)?;
     let has_reference = super::payment::read(delivery)?.reference.is_some();
-    let what = note.rsplit_once("\nPayment: ").filter(|_| has_reference).map(|(what, _)| format!("{what}\nPayment: "));
-    Ok(what.into_iter().chain([delivery.message_id.clone()]).collect())
+    let what = note
+        .rsplit_once("\nPayment: ")
+        .filter(|_| has_reference)
+        .map(|(what, _)| format!("{what}\nPayment: "));
+    Ok(what
+        .into_iter()
+        .chain([delivery.message_id.clone()])
+        .collect())
 }
 
 /// The text of a payment note, the same in every attempt.
@@ -110,11 +163,22 @@ pub fn payment(delivery: &Outgoing) -> Result<String, Failure> {
     let lines = [
         Some(format!("{PAYMENT} {} {}", payment.amount, payment.currency)),
         Some(format!("Method: {}", payment.method)),
-        payment.reference.map(|reference| format!("Reference: {reference}")),
         payment
-            .paid_at
-            .map(|moment| format!("Paid at: {}", moment.and_utc().to_rfc3339_opts(SecondsFormat::AutoSi, true))),
-        delivery.content.payment_id.as_ref().map(|id| format!("Payment: {id}")),
+            .reference
+            .map(|reference| format!("Reference: {reference}")),
+        payment.paid_at.map(|moment| {
+            format!(
+                "Paid at: {}",
+                moment
+                    .and_utc()
+                    .to_rfc3339_opts(SecondsFormat::AutoSi, true)
+            )
+        }),
+        delivery
+            .content
+            .payment_id
+            .as_ref()
+            .map(|id| format!("Payment: {id}")),
         Some(format!("Message: {}", delivery.message_id)),
     ];
     Ok(lines.into_iter().flatten().collect::<Vec<_>>().join("\n"))
@@ -128,7 +192,9 @@ mod tests {
     #[test]
     fn the_payment_note_format_is_stable() {
         let payload = r#"{"type":"payment.received","reference":"web/1","payment":{"paymentId":"pay_1","amount":"53.27","currency":"EUR","method":"card","reference":"pi_1"}}"#;
-        let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
+        let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2)
+            .and_then(|day| day.and_hms_opt(8, 0, 0))
+            .expect("a date");
         let delivery = Outgoing::new("msg_1", payload, 1, now).expect("it can be read");
         assert_eq!(
             payment(&delivery).expect("it has a payment"),

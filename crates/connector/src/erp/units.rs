@@ -42,17 +42,27 @@ pub fn counts_pieces(code: &str) -> bool {
 /// Tryton's symbol of a unit.
 #[must_use]
 pub fn symbol(code: &str) -> Option<&'static str> {
-    KNOWN.iter().find(|(known, ..)| *known == code).map(|(_, symbol, _)| *symbol)
+    KNOWN
+        .iter()
+        .find(|(known, ..)| *known == code)
+        .map(|(_, symbol, _)| *symbol)
 }
 
 /// Odoo's external id of a unit.
 #[must_use]
 pub fn odoo_name(code: &str) -> Option<&'static str> {
-    KNOWN.iter().find(|(known, ..)| *known == code).map(|(.., name)| *name).filter(|name| !name.is_empty())
+    KNOWN
+        .iter()
+        .find(|(known, ..)| *known == code)
+        .map(|(.., name)| *name)
+        .filter(|name| !name.is_empty())
 }
 
 /// The code of the unit with this external id in Odoo.
 #[must_use]
 pub fn of_odoo_name(name: &str) -> Option<&'static str> {
-    KNOWN.iter().find(|(.., known)| *known == name).map(|(code, ..)| *code)
+    KNOWN
+        .iter()
+        .find(|(.., known)| *known == name)
+        .map(|(code, ..)| *code)
 }

@@ -19,7 +19,10 @@ pub fn integer(value: i64) -> Json {
 /// An exact number.
 #[must_use]
 pub fn number(value: Decimal) -> Json {
-    Json::Number(Number::from_decimal(&value.normalize().to_string()).expect("a decimal is written as a decimal"))
+    Json::Number(
+        Number::from_decimal(&value.normalize().to_string())
+            .expect("a decimal is written as a decimal"),
+    )
 }
 
 /// An array.
@@ -36,7 +39,9 @@ pub fn condition(field: &str, operator: &str, value: Json) -> Json {
 /// The non-null value at a path of field names.
 #[must_use]
 pub fn at<'a>(record: &'a Json, path: &[&str]) -> Option<&'a Json> {
-    path.iter().try_fold(record, |record, name| record.get(name)).filter(|value| !value.is_null())
+    path.iter()
+        .try_fold(record, |record, name| record.get(name))
+        .filter(|value| !value.is_null())
 }
 
 /// The id or other integer at a path.
@@ -48,7 +53,10 @@ pub fn id(record: &Json, path: &[&str]) -> Option<i64> {
 /// The array in a field, or an empty slice.
 #[must_use]
 pub fn records<'a>(record: &'a Json, field: &str) -> &'a [Json] {
-    record.get(field).and_then(Json::as_array).unwrap_or_default()
+    record
+        .get(field)
+        .and_then(Json::as_array)
+        .unwrap_or_default()
 }
 
 /// The trimmed string at a path, unless it is blank.

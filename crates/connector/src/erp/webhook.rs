@@ -25,8 +25,7 @@ pub use shop::ShopWebhook;
 pub const KIND: &str = "webhook";
 
 /// The likely causes of a 401.
-const UNAUTHORIZED_HINT: &str =
-    "that both sides have the same secret and that their clocks agree, since the signature covers a timestamp";
+const UNAUTHORIZED_HINT: &str = "that both sides have the same secret and that their clocks agree, since the signature covers a timestamp";
 
 /// The reference that `erp check` looks up; both 200 and 404 pass. It has a slash like real
 /// references, because Apache rejects `%2F` by default.
@@ -107,7 +106,9 @@ struct Envelope<'a> {
 
 fn signing_key(variable: &str, secret: &str) -> Result<SigningKey, Failure> {
     SigningKey::read(secret).ok_or_else(|| {
-        let text = format!("{variable} must be the Base64 of 24 to 64 bytes, with an optional whsec_ prefix");
+        let text = format!(
+            "{variable} must be the Base64 of 24 to 64 bytes, with an optional whsec_ prefix"
+        );
         Failure::Misconfigured(text)
     })
 }
@@ -120,12 +121,21 @@ impl Webhook {
             keys.push(signing_key(&format!("{name}_PREVIOUS"), previous)?);
         }
         let Options { unknown_outcome } = Options::read(settings.options)?;
-        Ok(Webhook { client: access.client.with_peer(peer), url, keys, unknown_outcome })
+        Ok(Webhook {
+            client: access.client.with_peer(peer),
+            url,
+            keys,
+            unknown_outcome,
+        })
     }
 
     /// The value of `webhook-signature`: one signature for each key, separated by spaces.
     fn signatures(&self, id: &str, timestamp: i64, body: &str) -> String {
-        let signatures: Vec<String> = self.keys.iter().map(|key| key.sign(id, timestamp, body)).collect();
+        let signatures: Vec<String> = self
+            .keys
+            .iter()
+            .map(|key| key.sign(id, timestamp, body))
+            .collect();
         signatures.join(" ")
     }
 
@@ -145,7 +155,10 @@ impl Webhook {
     fn lookup_url(&self, reference: &str) -> Result<Url, Failure> {
         let mut url = self.url.clone();
         let no_path = || Failure::Misconfigured("the connection's URL has no path".to_owned());
-        url.path_segments_mut().map_err(|()| no_path())?.pop_if_empty().push(reference);
+        url.path_segments_mut()
+            .map_err(|()| no_path())?
+            .pop_if_empty()
+            .push(reference);
         Ok(url)
     }
 
@@ -156,7 +169,10 @@ impl Webhook {
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
-            .header("webhook-signature", self.signatures(id, timestamp, delivery.payload))
+            .header(
+                "webhook-signature",
+                self.signatures(id, timestamp, delivery.payload),
+            )
             .header("idempotency-key", id)
             .body(delivery.payload.to_owned())
             .accept_late_response();
@@ -164,7 +180,12 @@ impl Webhook {
     }
 
     /// The lookup of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
-    fn lookup_request(&self, reference: &str, id: &str, now: Timestamp) -> Result<Request, Failure> {
+    fn lookup_request(
+        &self,
+        reference: &str,
+        id: &str,
+        now: Timestamp,
+    ) -> Result<Request, Failure> {
         let timestamp = now.and_utc().timestamp();
         let request = Request::new("GET", self.lookup_url(reference)?);
         Ok(request
@@ -198,23 +219,36 @@ impl Webhook {
 
     /// Interprets a 409. A proxy or a lock conflict can cause one too, so require proof: an order
     /// number in the response, or a lookup if the receiver supports it.
-    async fn confirm_duplicate(&self, response: &Response, delivery: &Envelope<'_>) -> Result<Receipt, Failure> {
+    async fn confirm_duplicate(
+        &self,
+        response: &Response,
+        delivery: &Envelope<'_>,
+    ) -> Result<Receipt, Failure> {
         let number = erp_reference(response);
         if number.is_some() || delivery.verification != Verification::LookupAndWait {
             return Ok(Receipt::already_there(number));
         }
         let peer = self.client.peer();
-        let not_visible = || format!("{peer} returned 409{}, but the lookup did not find the order", reason(response));
-        self.lookup(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_visible()))
+        let not_visible = || {
+            format!(
+                "{peer} returned 409{}, but the lookup did not find the order",
+                reason(response)
+            )
+        };
+        self.lookup(delivery)
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(|| Failure::Unknown(not_visible()))
     }
 
     async fn deliver(&self, delivery: &Envelope<'_>) -> Result<Receipt, Failure> {
         let peer = self.client.peer();
         let response = self.post(delivery).await?;
         match response.status {
-            503 if response.may_have_reached_upstream() => {
-                Err(Failure::Unknown(format!("a proxy returned 503, possibly after forwarding the request to {peer}")))
-            }
+            503 if response.may_have_reached_upstream() => Err(Failure::Unknown(format!(
+                "a proxy returned 503, possibly after forwarding the request to {peer}"
+            ))),
             _ if response.is_html() => Err(classify(peer, &response, delivery.now)),
             200..=299 if delivery.is_cancellation => Ok(Receipt::CANCELLED),
             200..=299 => Ok(Receipt::created(erp_reference(&response))),
@@ -232,21 +266,33 @@ fn reachable(peer: Peer, status: u16) -> String {
 /// Whether the response predates the end of the settle window (RFC 9111, section 5.1). `Age` alone
 /// does not prove caching: a slow response or a skewed clock also produces one.
 fn is_too_old(response: &Response, delivery: &Envelope<'_>) -> bool {
-    let age = response.headers.get("age").and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);
-    let settled_for = delivery.settled_at.and_then(|at| (delivery.now - at).to_std().ok());
-    age.zip(settled_for).is_some_and(|(age, settled_for)| age > settled_for)
+    let age = response
+        .headers
+        .get("age")
+        .and_then(|value| value.to_str().ok()?.parse().ok())
+        .map(Duration::from_secs);
+    let settled_for = delivery
+        .settled_at
+        .and_then(|at| (delivery.now - at).to_std().ok());
+    age.zip(settled_for)
+        .is_some_and(|(age, settled_for)| age > settled_for)
 }
 
 /// The response's `erpReference` field.
 fn erp_reference(response: &Response) -> Option<String> {
     let body = json::parse(response.body.as_bytes()).ok()?;
-    body.text("erpReference").filter(|text| (1..=255).contains(&text.chars().count())).map(str::to_owned)
+    body.text("erpReference")
+        .filter(|text| (1..=255).contains(&text.chars().count()))
+        .map(str::to_owned)
 }
 
 /// Classifies a response that is neither a success nor a duplicate.
 fn classify(peer: Peer, response: &Response, now: Timestamp) -> Failure {
     let detail = format!("{peer} returned {}{}", response.status, reason(response));
-    let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&response.headers, now) };
+    let unavailable = |detail| Failure::Unavailable {
+        detail,
+        retry_after: retry_after(&response.headers, now),
+    };
     match response.status {
         // A wrong secret affects every message, and no order may be rejected for it.
         401 => Failure::Unauthorized(format!("{detail}; check {UNAUTHORIZED_HINT}")),
@@ -265,27 +311,54 @@ fn classify(peer: Peer, response: &Response, now: Timestamp) -> Failure {
 
 /// Whether the response is the generic one of an API gateway or framework for an unknown route.
 fn has_no_route(response: &Response) -> bool {
-    const BARE: [&str; 4] = ["forbidden", "not found", "resource not found", "method not allowed"];
+    const BARE: [&str; 4] = [
+        "forbidden",
+        "not found",
+        "resource not found",
+        "method not allowed",
+    ];
     // From NestJS, Spring and Amazon API Gateway.
-    const PARTS: [&str; 3] = ["cannot post", "no static resource", "missing authentication token"];
+    const PARTS: [&str; 3] = [
+        "cannot post",
+        "no static resource",
+        "missing authentication token",
+    ];
     // Most others use this word.
     let names_a_route = |reason: &str| reason.split([' ', ':']).any(|word| word == "route");
-    let Ok(body) = json::parse(response.body.as_bytes()) else { return true };
-    let mut reason = ["message", "detail", "error"].into_iter().filter_map(|name| body.text(name));
-    let reason = reason.find(|text| !text.is_empty()).map(|text| text.trim_end_matches('.').to_lowercase());
+    let Ok(body) = json::parse(response.body.as_bytes()) else {
+        return true;
+    };
+    let mut reason = ["message", "detail", "error"]
+        .into_iter()
+        .filter_map(|name| body.text(name));
+    let reason = reason
+        .find(|text| !text.is_empty())
+        .map(|text| text.trim_end_matches('.').to_lowercase());
     reason.is_none_or(|reason| {
-        BARE.contains(&reason.as_str()) || names_a_route(&reason) || PARTS.iter().any(|part| reason.contains(part))
+        BARE.contains(&reason.as_str())
+            || names_a_route(&reason)
+            || PARTS.iter().any(|part| reason.contains(part))
     })
 }
 
 /// The `message` or `detail` field of a JSON response, as a suffix for an error message.
 fn reason(response: &Response) -> String {
     if response.is_html() {
-        return " with an HTML page, probably from a login, a maintenance notice or a firewall".to_owned();
+        return " with an HTML page, probably from a login, a maintenance notice or a firewall"
+            .to_owned();
     }
-    let Ok(body) = json::parse(response.body.as_bytes()) else { return String::new() };
-    let text = body.text("message").or_else(|| body.text("detail")).unwrap_or_default();
-    if text.is_empty() { String::new() } else { format!(": {}", shortened(text)) }
+    let Ok(body) = json::parse(response.body.as_bytes()) else {
+        return String::new();
+    };
+    let text = body
+        .text("message")
+        .or_else(|| body.text("detail"))
+        .unwrap_or_default();
+    if text.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", shortened(text))
+    }
 }
 
 #[async_trait]
@@ -304,13 +377,21 @@ impl Gateway for Webhook {
 
     async fn ping(&self, now: Timestamp) -> Result<String, Failure> {
         let peer = self.client.peer();
-        let request = self.lookup_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
+        let request = self
+            .lookup_request(PING, PING_ID, now)?
+            .timeout(PING_TIMEOUT);
         let response = self.client.send(request).await?;
         let status = response.status;
         let looks_up = self.unknown_outcome == UnknownOutcome::Lookup;
-        let wrong = |text: &str| Err(Failure::Misconfigured(format!("{peer} returned {status}: {text}")));
+        let wrong = |text: &str| {
+            Err(Failure::Misconfigured(format!(
+                "{peer} returned {status}: {text}"
+            )))
+        };
         match status {
-            401 | 403 => wrong(&format!("the secret was rejected; check {UNAUTHORIZED_HINT}")),
+            401 | 403 => wrong(&format!(
+                "the secret was rejected; check {UNAUTHORIZED_HINT}"
+            )),
             300..=399 => wrong("redirects are not followed; set the URL to the redirect's target"),
             500..=599 => wrong("server error; check its log"),
             // A receiver without lookups may serve its own "not found" page.
@@ -319,9 +400,9 @@ impl Gateway for Webhook {
                  Apache needs 'AllowEncodedSlashes NoDecode'"
             )),
             200 | 404 | 408 | 425 | 429 => Ok(reachable(peer, status)),
-            _ if looks_up => {
-                wrong("a lookup must return 200 or 404; otherwise set --unknown-outcome to resend or hold")
-            }
+            _ if looks_up => wrong(
+                "a lookup must return 200 or 404; otherwise set --unknown-outcome to resend or hold",
+            ),
             _ => Ok(reachable(peer, status)),
         }
     }

@@ -56,8 +56,13 @@ impl Response {
         let body = self.body.to_lowercase();
         let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| body.contains(phrase));
         // Envoy reports only its last try. The header shows a second Envoy, which may have retried.
-        let maybe_retried = mentions(&["retried"]) || self.headers.contains_key("x-envoy-upstream-service-time");
-        let timed_out = self.elapsed >= PROXY_TIMEOUT && self.headers.get(RETRY_AFTER).is_none_or(|value| value == "0");
+        let maybe_retried =
+            mentions(&["retried"]) || self.headers.contains_key("x-envoy-upstream-service-time");
+        let timed_out = self.elapsed >= PROXY_TIMEOUT
+            && self
+                .headers
+                .get(RETRY_AFTER)
+                .is_none_or(|value| value == "0");
         (timed_out || mentions(&FORWARDED)) && (maybe_retried || !mentions(&NOT_FORWARDED))
     }
 
@@ -67,13 +72,29 @@ impl Response {
     /// The content type alone is not enough, because PHP sends `text/html` by default.
     #[must_use]
     pub fn is_html(&self) -> bool {
-        let body = self.body.trim_start_matches(|char: char| char == '\u{feff}' || char.is_ascii_whitespace());
-        let starts_with = |tag: &str| body.get(..tag.len()).is_some_and(|start| start.eq_ignore_ascii_case(tag));
-        let content_type = self.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        let body = self
+            .body
+            .trim_start_matches(|char: char| char == '\u{feff}' || char.is_ascii_whitespace());
+        let starts_with = |tag: &str| {
+            body.get(..tag.len())
+                .is_some_and(|start| start.eq_ignore_ascii_case(tag))
+        };
+        let content_type = self
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
+        let media_type = content_type
+            .split(';')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_ascii_lowercase();
         let declared_html = ["text/html", "application/xhtml+xml"].contains(&media_type.as_str());
-        let is_cloudflare_error = (body.trim_end().strip_prefix("error code: 1"))
-            .is_some_and(|rest| rest.len() == 3 && rest.bytes().all(|digit| digit.is_ascii_digit()));
+        let is_cloudflare_error =
+            (body.trim_end().strip_prefix("error code: 1")).is_some_and(|rest| {
+                rest.len() == 3 && rest.bytes().all(|digit| digit.is_ascii_digit())
+            });
         is_cloudflare_error
             || (declared_html && starts_with("<"))
             || starts_with("<!doctype html")
@@ -89,7 +110,9 @@ pub fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         // Only an overflow can fail here.
-        return Some(Duration::from_secs(text.parse().unwrap_or(u64::from(u32::MAX))));
+        return Some(Duration::from_secs(
+            text.parse().unwrap_or(u64::from(u32::MAX)),
+        ));
     }
     Some((parse_date(text)? - now).to_std().unwrap_or_default())
 }
@@ -105,7 +128,9 @@ mod tests {
     use super::*;
 
     fn read(value: &'static str) -> Option<u64> {
-        let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
+        let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2)
+            .and_then(|day| day.and_hms_opt(8, 0, 0))
+            .expect("a date");
         let headers = HeaderMap::from_iter([(RETRY_AFTER, HeaderValue::from_static(value))]);
         retry_after(&headers, now).map(|wait| wait.as_secs())
     }
@@ -124,17 +149,31 @@ mod tests {
 
     #[test]
     fn a_503_is_ambiguous_if_a_proxy_timed_out_or_lost_the_response() {
-        let envoy =
-            |reason| format!("upstream connect error or disconnect/reset before headers. reset reason: {reason}");
+        let envoy = |reason| {
+            format!(
+                "upstream connect error or disconnect/reset before headers. reset reason: {reason}"
+            )
+        };
         for (body, seconds, retry_after, is_unknown) in [
             (String::new(), 4, None, false),
             (String::new(), 30, None, true),
             (String::new(), 30, Some("9"), false),
             (String::new(), 30, Some("0"), true),
-            ("No server is available to handle this request.".to_owned(), 20, None, false),
-            ("unable to service your request due to maintenance downtime or capacity".to_owned(), 0, None, true),
             (
-                envoy("remote connection failure").replace("reset reason", "retried and the latest reset reason"),
+                "No server is available to handle this request.".to_owned(),
+                20,
+                None,
+                false,
+            ),
+            (
+                "unable to service your request due to maintenance downtime or capacity".to_owned(),
+                0,
+                None,
+                true,
+            ),
+            (
+                envoy("remote connection failure")
+                    .replace("reset reason", "retried and the latest reset reason"),
                 0,
                 None,
                 true,
@@ -144,17 +183,47 @@ mod tests {
             (envoy("remote connection failure"), 0, None, false),
             (envoy("connection timeout"), 10, None, false),
             (envoy("overflow"), 0, None, false),
-            ("<style>html { overflow: hidden }</style><iframe src=application-error.html>".to_owned(), 0, None, true),
+            (
+                "<style>html { overflow: hidden }</style><iframe src=application-error.html>"
+                    .to_owned(),
+                0,
+                None,
+                true,
+            ),
             ("connection timeout".to_owned(), 30, None, true),
-            ("<title>503 Backend fetch failed</title>".to_owned(), 0, Some("5"), true),
+            (
+                "<title>503 Backend fetch failed</title>".to_owned(),
+                0,
+                Some("5"),
+                true,
+            ),
         ] {
-            let headers = retry_after.map(|value| (RETRY_AFTER, value.parse().unwrap())).into_iter().collect();
-            let response = Response { status: 503, headers, body, elapsed: Duration::from_secs(seconds) };
-            assert_eq!(response.may_have_reached_upstream(), is_unknown, "{} after {seconds} s", response.body);
+            let headers = retry_after
+                .map(|value| (RETRY_AFTER, value.parse().unwrap()))
+                .into_iter()
+                .collect();
+            let response = Response {
+                status: 503,
+                headers,
+                body,
+                elapsed: Duration::from_secs(seconds),
+            };
+            assert_eq!(
+                response.may_have_reached_upstream(),
+                is_unknown,
+                "{} after {seconds} s",
+                response.body
+            );
         }
-        let headers = [("x-envoy-upstream-service-time".parse().unwrap(), 3.into())].into_iter().collect();
-        let chained_proxies =
-            Response { status: 503, headers, body: envoy("connection failure"), elapsed: Duration::ZERO };
+        let headers = [("x-envoy-upstream-service-time".parse().unwrap(), 3.into())]
+            .into_iter()
+            .collect();
+        let chained_proxies = Response {
+            status: 503,
+            headers,
+            body: envoy("connection failure"),
+            elapsed: Duration::ZERO,
+        };
         assert!(chained_proxies.may_have_reached_upstream());
     }
 
@@ -174,7 +243,10 @@ mod tests {
         for (kind, body) in [
             (html, "<!-- a notice --><center>Back soon</center>"),
             (html, "\u{feff}\r\n <html><body>Log in</body></html>"),
-            (Some("application/xhtml+xml"), "<?xml version=\"1.0\"?><html/>"),
+            (
+                Some("application/xhtml+xml"),
+                "<?xml version=\"1.0\"?><html/>",
+            ),
             (None, "\n<!DOCTYPE HTML><title>Back soon</title>"),
             (Some("application/json"), "<HTML lang=sk>"),
             (Some("text/plain"), "error code: 1001"),
@@ -188,7 +260,10 @@ mod tests {
             (None, "OK"),
             (None, "<"),
             (None, "error code: 1062, duplicate entry"),
-            (Some("application/xml"), "<order><number>SO-1</number></order>"),
+            (
+                Some("application/xml"),
+                "<order><number>SO-1</number></order>",
+            ),
             (Some("text/plain"), "Ľ<html>"),
         ] {
             assert!(!is_html(kind, body), "{kind:?} {body:?}");

@@ -12,7 +12,9 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 async fn server() -> (TcpListener, Url) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap())
+        .parse()
+        .unwrap();
     (listener, url)
 }
 
@@ -40,7 +42,10 @@ async fn drain(stream: &mut TcpStream) -> usize {
 }
 
 /// Blocks the whole runtime, as SIGSTOP would.
-#[expect(clippy::disallowed_methods, reason = "the sleep is the freeze under test")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the sleep is the freeze under test"
+)]
 fn freeze() {
     std::thread::sleep(SHORT_TIMEOUT);
 }
@@ -55,7 +60,10 @@ async fn a_process_frozen_while_connecting_sends_nothing() {
         drain(&mut stream).await
     };
     let (received, result) = tokio::join!(biased; receive, client.send(Request::new("POST", url)));
-    assert!(matches!(result, Err(Failure::NotDelivered(_))), "{result:?}");
+    assert!(
+        matches!(result, Err(Failure::NotDelivered(_))),
+        "{result:?}"
+    );
     assert_eq!(received, 0);
 }
 
@@ -68,7 +76,10 @@ async fn a_process_frozen_while_uploading_does_not_complete_the_request() {
         freeze();
         drain(&mut stream).await
     };
-    let (received, result) = tokio::join!(receive, client.send(large_request(url).accept_late_response()));
+    let (received, result) = tokio::join!(
+        receive,
+        client.send(large_request(url).accept_late_response())
+    );
     assert!(matches!(result, Err(Failure::Unknown(_))), "{result:?}");
     assert!(received < LARGE_BODY / 2, "{received}");
 }
@@ -81,12 +92,20 @@ async fn a_server_that_acknowledges_early_still_gets_the_whole_request() {
         let receive = async {
             let response = format!("HTTP/1.1 200 OK\r\n{headers}content-length: 0\r\n\r\n");
             let mut rest = Vec::new();
-            respond_early(&listener, &response).await.read_to_end(&mut rest).await.unwrap();
+            respond_early(&listener, &response)
+                .await
+                .read_to_end(&mut rest)
+                .await
+                .unwrap();
             rest.ends_with(b"#end")
         };
         let request = Request::new("POST", url).body("#".repeat(LARGE_BODY) + "end");
         let (is_complete, result) = tokio::join!(receive, client.send(request));
-        assert_eq!((result.unwrap().status, is_complete), (200, true), "{headers}");
+        assert_eq!(
+            (result.unwrap().status, is_complete),
+            (200, true),
+            "{headers}"
+        );
     }
 }
 
@@ -94,7 +113,8 @@ async fn a_server_that_acknowledges_early_still_gets_the_whole_request() {
 async fn an_early_acknowledgement_is_an_unknown_outcome_if_the_upload_fails() {
     let (listener, url) = server().await;
     let client = client();
-    let receive = respond_early(&listener, "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").map(drop);
+    let receive =
+        respond_early(&listener, "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").map(drop);
     let ((), result) = tokio::join!(receive, client.send(large_request(url)));
     assert!(matches!(result, Err(Failure::Unknown(_))), "{result:?}");
 }
@@ -103,7 +123,10 @@ async fn an_early_acknowledgement_is_an_unknown_outcome_if_the_upload_fails() {
 async fn an_early_rejection_ends_the_upload() {
     let (listener, url) = server().await;
     let client = client();
-    let receive = respond_early(&listener, "HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n");
+    let receive = respond_early(
+        &listener,
+        "HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n",
+    );
     let (mut stream, result) = tokio::join!(receive, client.send(large_request(url)));
     assert_eq!(result.unwrap().status, 413);
     assert!(drain(&mut stream).await < LARGE_BODY / 2);
@@ -114,10 +137,16 @@ async fn a_response_is_read_however_it_is_framed() {
     for (response, expected) in [
         ("200 OK\r\ncontent-length: 2\r\n\r\n{}", Some((200, "{}"))),
         ("200 OK\r\ncontent-length: 0\r\n\r\n\r\n", Some((200, ""))),
-        ("200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\n{}", Some((200, "{}"))),
+        (
+            "200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\n{}",
+            Some((200, "{}")),
+        ),
         ("200 OK\r\n\r\n{}", Some((200, "{}"))),
         // Longer than the limit.
-        ("200 OK\r\ncontent-length: 99\r\n\r\n0123456789", Some((200, "0123"))),
+        (
+            "200 OK\r\ncontent-length: 99\r\n\r\n0123456789",
+            Some((200, "0123")),
+        ),
         // Incomplete.
         ("429 Busy\r\ncontent-length: 9\r\n\r\n{", Some((429, "{"))),
         ("503 Busy\r\ncontent-length: 9\r\n\r\n{", Some((503, "{"))),
@@ -127,11 +156,23 @@ async fn a_response_is_read_however_it_is_framed() {
         let (listener, url) = server().await;
         let client = client();
         let response = format!("HTTP/1.1 {response}");
-        let request = Request::new("POST", url).body("{}".to_owned()).max_response(4);
-        let ((), result) = tokio::join!(respond_early(&listener, &response).map(drop), client.send(request));
+        let request = Request::new("POST", url)
+            .body("{}".to_owned())
+            .max_response(4);
+        let ((), result) = tokio::join!(
+            respond_early(&listener, &response).map(drop),
+            client.send(request)
+        );
         match result {
-            Ok(read) => assert_eq!(Some((read.status, read.body.as_str())), expected, "{response}"),
-            Err(failure) => assert!(expected.is_none() && matches!(failure, Failure::Unknown(_)), "{response}"),
+            Ok(read) => assert_eq!(
+                Some((read.status, read.body.as_str())),
+                expected,
+                "{response}"
+            ),
+            Err(failure) => assert!(
+                expected.is_none() && matches!(failure, Failure::Unknown(_)),
+                "{response}"
+            ),
         }
     }
 }
@@ -139,17 +180,29 @@ async fn a_response_is_read_however_it_is_framed() {
 #[tokio::test]
 async fn private_targets_are_rejected_by_address_and_hostname() {
     let client = Client::new(Duration::from_mins(1), false);
-    for url in
-        ["https://127.0.0.1/x", "https://[::1]/x", "https://169.254.169.254/", "http://example.com/", "ftp://a.b/"]
-    {
-        assert!(matches!(client.check(url), Err(Failure::Misconfigured(_))), "{url}");
+    for url in [
+        "https://127.0.0.1/x",
+        "https://[::1]/x",
+        "https://169.254.169.254/",
+        "http://example.com/",
+        "ftp://a.b/",
+    ] {
+        assert!(
+            matches!(client.check(url), Err(Failure::Misconfigured(_))),
+            "{url}"
+        );
     }
     for (url, expected) in [
         ("https://localhost/x", "'localhost' is in a private network"),
         ("https://no-such-host.invalid/", "cannot be resolved"),
     ] {
-        let url = client.check(url).expect("a hostname is checked when it is resolved");
+        let url = client
+            .check(url)
+            .expect("a hostname is checked when it is resolved");
         let failure = client.send(Request::new("GET", url)).await.unwrap_err();
-        assert!(matches!(&failure, Failure::Unreachable(text) if text.contains(expected)), "{failure:?}");
+        assert!(
+            matches!(&failure, Failure::Unreachable(text) if text.contains(expected)),
+            "{failure:?}"
+        );
     }
 }

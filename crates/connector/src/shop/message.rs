@@ -72,12 +72,21 @@ impl ShopMessage {
     pub fn fields(&self, external_order_id: Option<&str>) -> Fields {
         let nullable = |text: Option<&str>| text.map_or(Json::Null, Json::from);
         let mut fields = vec![("externalOrderId", nullable(external_order_id))];
-        fields.extend(self.fulfilment().map(|fulfilment| ("fulfilment", fulfilment.as_str().into())));
+        fields.extend(
+            self.fulfilment()
+                .map(|fulfilment| ("fulfilment", fulfilment.as_str().into())),
+        );
         match self {
             ShopMessage::Shipped { shipment, .. } => fields.push(("shipment", shipment.to_json())),
-            ShopMessage::TrackingChanged { shipment, replaced_tracking_number } => {
+            ShopMessage::TrackingChanged {
+                shipment,
+                replaced_tracking_number,
+            } => {
                 fields.push(("shipment", shipment.to_json()));
-                fields.push(("replacedTrackingNumber", nullable(replaced_tracking_number.as_deref())));
+                fields.push((
+                    "replacedTrackingNumber",
+                    nullable(replaced_tracking_number.as_deref()),
+                ));
             }
             ShopMessage::Fulfilled | ShopMessage::Cancelled { .. } => {}
         }
@@ -89,7 +98,9 @@ impl ShopMessage {
     pub fn read(subject: Subject, payload: &Json) -> Option<ShopMessage> {
         let fulfilment = payload.text("fulfilment").and_then(Fulfilment::from_text);
         if subject == Subject::Cancellation {
-            return Some(ShopMessage::Cancelled { fulfilment: fulfilment? });
+            return Some(ShopMessage::Cancelled {
+                fulfilment: fulfilment?,
+            });
         }
         let Some(shipment) = payload.get("shipment") else {
             return (fulfilment? == Fulfilment::Shipped).then_some(ShopMessage::Fulfilled);
@@ -97,8 +108,14 @@ impl ShopMessage {
         let shipment = Shipment::read(shipment)?;
         let replaced_tracking_number = payload.text("replacedTrackingNumber").map(str::to_owned);
         Some(match fulfilment {
-            Some(fulfilment) => ShopMessage::Shipped { fulfilment, shipment },
-            None => ShopMessage::TrackingChanged { shipment, replaced_tracking_number },
+            Some(fulfilment) => ShopMessage::Shipped {
+                fulfilment,
+                shipment,
+            },
+            None => ShopMessage::TrackingChanged {
+                shipment,
+                replaced_tracking_number,
+            },
         })
     }
 
@@ -110,7 +127,9 @@ impl ShopMessage {
 
     fn fulfilment(&self) -> Option<Fulfilment> {
         match self {
-            ShopMessage::Shipped { fulfilment, .. } | ShopMessage::Cancelled { fulfilment } => Some(*fulfilment),
+            ShopMessage::Shipped { fulfilment, .. } | ShopMessage::Cancelled { fulfilment } => {
+                Some(*fulfilment)
+            }
             ShopMessage::Fulfilled => Some(Fulfilment::Shipped),
             ShopMessage::TrackingChanged { .. } => None,
         }
@@ -144,16 +163,45 @@ mod tests {
     fn each_stored_message_is_written_as_it_was_read() {
         let shipment = r#""shipment":{"orderId":"o","externalShipmentId":"s"}"#;
         for (subject, fields, completes_order) in [
-            (Subject::Shipping, format!(r#""fulfilment":"partly",{shipment}"#), false),
-            (Subject::Shipping, format!(r#""fulfilment":"shipped",{shipment}"#), true),
-            (Subject::Shipping, format!(r#"{shipment},"replacedTrackingNumber":null"#), false),
-            (Subject::Shipping, format!(r#"{shipment},"replacedTrackingNumber":"1Z""#), false),
-            (Subject::Shipping, r#""fulfilment":"shipped""#.to_owned(), true),
-            (Subject::Cancellation, r#""fulfilment":"open""#.to_owned(), false),
+            (
+                Subject::Shipping,
+                format!(r#""fulfilment":"partly",{shipment}"#),
+                false,
+            ),
+            (
+                Subject::Shipping,
+                format!(r#""fulfilment":"shipped",{shipment}"#),
+                true,
+            ),
+            (
+                Subject::Shipping,
+                format!(r#"{shipment},"replacedTrackingNumber":null"#),
+                false,
+            ),
+            (
+                Subject::Shipping,
+                format!(r#"{shipment},"replacedTrackingNumber":"1Z""#),
+                false,
+            ),
+            (
+                Subject::Shipping,
+                r#""fulfilment":"shipped""#.to_owned(),
+                true,
+            ),
+            (
+                Subject::Cancellation,
+                r#""fulfilment":"open""#.to_owned(),
+                false,
+            ),
         ] {
             let stored = format!(r#"{{"externalOrderId":"7",{fields}}}"#);
-            let message = ShopMessage::read(subject, &model::json::parse(stored.as_bytes()).unwrap()).unwrap();
-            let written = message.fields(Some("7")).into_iter().map(|(name, value)| (name.into(), value));
+            let message =
+                ShopMessage::read(subject, &model::json::parse(stored.as_bytes()).unwrap())
+                    .unwrap();
+            let written = message
+                .fields(Some("7"))
+                .into_iter()
+                .map(|(name, value)| (name.into(), value));
             assert_eq!(Json::Object(written.collect()).to_string(), stored);
             assert_eq!(message.completes_order(), completes_order, "{stored}");
         }

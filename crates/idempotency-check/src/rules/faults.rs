@@ -22,7 +22,8 @@ const CRASHES: usize = 3;
 /// The least time under load before the crash, so that every thread is sending by then.
 const MIN_LOAD: Duration = Duration::from_millis(100);
 
-const NO_CRASH: &str = "--restart interrupted no request; it must use SIGKILL, and a rate limit must be off";
+const NO_CRASH: &str =
+    "--restart interrupted no request; it must use SIGKILL, and a rate limit must be off";
 
 pub fn disconnect(session: &mut Session<'_>) -> RuleResult {
     let latency = session.profile.latency;
@@ -48,7 +49,9 @@ pub fn partial_body(session: &mut Session<'_>) -> RuleResult {
     if request.body.is_empty() {
         return not_tested("the body is empty");
     }
-    session.start(&request, request.body.len().div_ceil(2))?.hang_up();
+    session
+        .start(&request, request.body.len().div_ceil(2))?
+        .hang_up();
     session.record("half the body, then disconnect", &request, None);
     session.retry_until_done(&[request], 1)?;
     session.expect_effects(1)?;
@@ -66,7 +69,11 @@ pub fn server_error(session: &mut Session<'_>) -> RuleResult {
     run_hook("--recover", recover)?;
     let status = response?.status;
     if status < 500 {
-        return Err(Error::Hook { option: "--fail", cause: format!("the API returned {status}, not 5xx") }.into());
+        return Err(Error::Hook {
+            option: "--fail",
+            cause: format!("the API returned {status}, not 5xx"),
+        }
+        .into());
     }
     session.await_recovery()?;
     session.retry_until_done(&[request], 2)?;
@@ -75,7 +82,9 @@ pub fn server_error(session: &mut Session<'_>) -> RuleResult {
 }
 
 pub fn crash_replay(session: &mut Session<'_>) -> RuleResult {
-    let Some(restart) = &session.hooks.restart else { return not_tested("needs --restart") };
+    let Some(restart) = &session.hooks.restart else {
+        return not_tested("needs --restart");
+    };
     let request = session.client.new_request();
     let first = session.create(&request)?;
     run_hook("--restart", restart)?;
@@ -87,10 +96,16 @@ pub fn crash_replay(session: &mut Session<'_>) -> RuleResult {
     if (profile.replays_succeed && !session.is_done(&replay))
         || (profile.replays_are_recognisable && !session.same_result(&first, &replay))
     {
-        return failed(format!("the retry got {}, but not the first result", replay.status));
+        return failed(format!(
+            "the retry got {}, but not the first result",
+            replay.status
+        ));
     }
     if session.hooks.count.is_none() && !session.is_done(&replay) {
-        return not_tested(format!("needs --count to see an effect behind the retry's {}", replay.status));
+        return not_tested(format!(
+            "needs --count to see an effect behind the retry's {}",
+            replay.status
+        ));
     }
     // A graceful restart, or none at all, would have come this far too.
     for _ in 0..CRASHES {
@@ -104,7 +119,9 @@ pub fn crash_replay(session: &mut Session<'_>) -> RuleResult {
 }
 
 pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
-    let Some(restart) = &session.hooks.restart else { return not_tested("needs --restart") };
+    let Some(restart) = &session.hooks.restart else {
+        return not_tested("needs --restart");
+    };
     let mut keys = 0;
     let mut interrupted = 0;
     for _ in 0..CRASHES {
@@ -112,8 +129,13 @@ pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
         for worker in crash_under_load(session, restart)? {
             keys += worker.acknowledged;
             interrupted += usize::from(worker.was_interrupted);
-            let Some((request, response)) = worker.unfinished else { continue };
-            if let Some(response) = response.as_ref().filter(|response| !response.is_temporary()) {
+            let Some((request, response)) = worker.unfinished else {
+                continue;
+            };
+            if let Some(response) = response
+                .as_ref()
+                .filter(|response| !response.is_temporary())
+            {
                 return Err(session.rejected(response).into());
             }
             session.record("request during the crash", &request, response.as_ref());
@@ -130,7 +152,9 @@ pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
         return not_tested(NO_CRASH);
     }
     require_count(session)?;
-    Ok(format!("{CRASHES} crashes interrupted {interrupted} of {keys} requests, 1 effect each"))
+    Ok(format!(
+        "{CRASHES} crashes interrupted {interrupted} of {keys} requests, 1 effect each"
+    ))
 }
 
 /// What one thread saw of the crash.
@@ -178,12 +202,17 @@ fn crash_under_load(session: &Session<'_>, restart: &Hook<'_>) -> Result<Vec<Wor
         worker
     };
     thread::scope(|scope| {
-        let threads: Vec<_> = (0..concurrency).map(|index| scope.spawn(move || work(index))).collect();
+        let threads: Vec<_> = (0..concurrency)
+            .map(|index| scope.spawn(move || work(index)))
+            .collect();
         started.wait();
         pause(latency * 2 + MIN_LOAD);
         let result = run_hook("--restart", restart);
         restarted.store(true, Ordering::Relaxed);
-        let workers = threads.into_iter().map(|thread| thread.join().expect("a worker does not panic")).collect();
+        let workers = threads
+            .into_iter()
+            .map(|thread| thread.join().expect("a worker does not panic"))
+            .collect();
         result.map(|_| workers)
     })
 }
@@ -191,6 +220,8 @@ fn crash_under_load(session: &Session<'_>, restart: &Hook<'_>) -> Result<Vec<Wor
 fn require_count(session: &Session<'_>) -> Result<(), Interrupt> {
     match session.hooks.count {
         Some(_) => Ok(()),
-        None => not_tested("no key stayed locked, but a duplicate behind a lost response needs --count"),
+        None => {
+            not_tested("no key stayed locked, but a duplicate behind a lost response needs --count")
+        }
     }
 }

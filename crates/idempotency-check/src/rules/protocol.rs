@@ -15,7 +15,9 @@ use crate::session::{Session, failed, not_tested};
 pub fn missing_key(session: &mut Session<'_>) -> RuleResult {
     match send_without_key(session)?.status {
         400 => Ok("got 400".to_owned()),
-        status @ 200..300 => failed(format!("got {status}, which the draft allows if the key is optional")),
+        status @ 200..300 => failed(format!(
+            "got {status}, which the draft allows if the key is optional"
+        )),
         status => failed(format!("got {status}")),
     }
 }
@@ -31,10 +33,15 @@ pub fn mismatch_status(session: &mut Session<'_>) -> RuleResult {
 pub fn in_progress_status(session: &mut Session<'_>) -> RuleResult {
     let requests = vec![session.client.new_request(); session.options.concurrency as usize];
     let responses = session.burst(&requests)?;
-    let rejections: Vec<_> = responses.iter().filter(|response| !response.is_success()).collect();
+    let rejections: Vec<_> = responses
+        .iter()
+        .filter(|response| !response.is_success())
+        .collect();
     match rejections.first() {
         None => not_tested("no request was rejected; the API may make concurrent requests wait"),
-        Some(_) if rejections.iter().any(|response| response.status == 409) => Ok("got 409".to_owned()),
+        Some(_) if rejections.iter().any(|response| response.status == 409) => {
+            Ok("got 409".to_owned())
+        }
         Some(response) => failed(format!("got {}", response.status)),
     }
 }
@@ -61,7 +68,14 @@ pub fn problem_json(session: &mut Session<'_>) -> RuleResult {
     }
     let content_type = response.header("Content-Type").unwrap_or("no Content-Type");
     let detail = format!("got {content_type}");
-    if content_type.to_ascii_lowercase().starts_with("application/problem+json") { Ok(detail) } else { failed(detail) }
+    if content_type
+        .to_ascii_lowercase()
+        .starts_with("application/problem+json")
+    {
+        Ok(detail)
+    } else {
+        failed(detail)
+    }
 }
 
 pub fn identical_bytes(session: &mut Session<'_>) -> RuleResult {
@@ -89,7 +103,9 @@ pub fn replay_marker(session: &mut Session<'_>) -> RuleResult {
     let name = &session.options.replay_header;
     match replay.header(name) {
         None => failed(format!("no {name}; pass --replay-header for another name")),
-        Some(value) if first.header(name) == Some(value) => failed(format!("both responses have {name}: {value}")),
+        Some(value) if first.header(name) == Some(value) => {
+            failed(format!("both responses have {name}: {value}"))
+        }
         Some(value) => Ok(format!("got {name}: {value}")),
     }
 }
@@ -100,10 +116,19 @@ pub fn respelled_json(session: &mut Session<'_>) -> RuleResult {
     let Ok(fields) = serde_json::from_str::<BTreeMap<String, &RawValue>>(&request.body) else {
         return not_tested("the body is not a JSON object");
     };
-    let mut fields: Vec<_> = fields.iter().map(|(name, value)| format!("{} : {value}", Value::from(&**name))).collect();
-    let sorted = Request { body: format!("{{{}}}", fields.join(",")), ..request.clone() };
+    let mut fields: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| format!("{} : {value}", Value::from(&**name)))
+        .collect();
+    let sorted = Request {
+        body: format!("{{{}}}", fields.join(",")),
+        ..request.clone()
+    };
     fields.reverse();
-    let reversed = Request { body: format!("{{ {} }}", fields.join(" , ")), ..request.clone() };
+    let reversed = Request {
+        body: format!("{{ {} }}", fields.join(" , ")),
+        ..request.clone()
+    };
 
     session.create(&sorted)?;
     let replay = session.send("retry, fields reversed", &reversed)?;
@@ -115,7 +140,13 @@ pub fn respelled_json(session: &mut Session<'_>) -> RuleResult {
 }
 
 fn send_without_key(session: &mut Session<'_>) -> Result<Response, Error> {
-    session.send("no key", &Request { key: None, ..session.client.new_request() })
+    session.send(
+        "no key",
+        &Request {
+            key: None,
+            ..session.client.new_request()
+        },
+    )
 }
 
 fn create_and_replay(session: &mut Session<'_>) -> Result<(Response, Response), Error> {

@@ -14,23 +14,35 @@ pub fn credential_scope(session: &mut Session<'_>) -> RuleResult {
         return not_tested("needs --other-auth");
     }
     // Without this, an invalid second credential would look like a blocked key.
-    let probe = Request { credential: Credential::Other, ..session.client.new_request() };
+    let probe = Request {
+        credential: Credential::Other,
+        ..session.client.new_request()
+    };
     session.probe("--other-auth", &probe)?;
 
     let request = session.client.new_request();
     let first = session.create(&request)?;
-    let as_other = Request { credential: Credential::Other, ..request };
+    let as_other = Request {
+        credential: Credential::Other,
+        ..request
+    };
     let mut other = session.send("other client, same key", &as_other)?;
     if session.profile.replays_are_recognisable && session.same_result(&first, &other) {
         return failed("the second client got the first client's response");
     }
     if !other.is_success() {
         // The cause may be a unique field rather than the key.
-        let new_payload = Request { body: session.client.new_request().body, ..as_other };
+        let new_payload = Request {
+            body: session.client.new_request().body,
+            ..as_other
+        };
         other = session.send("other client, same key", &new_payload)?;
     }
     if !other.is_success() {
-        return failed(format!("the second client cannot use the first client's key: {}", other.status));
+        return failed(format!(
+            "the second client cannot use the first client's key: {}",
+            other.status
+        ));
     }
     if !session.profile.replays_are_recognisable {
         if session.hooks.count.is_none() {
@@ -45,12 +57,23 @@ pub fn replay_needs_auth(session: &mut Session<'_>) -> RuleResult {
     let rejection = send_unauthenticated(session, &session.client.new_request())?;
     let request = session.client.new_request();
     let first = session.create(&request)?;
-    let replay = session.send("retry without credential", &Request { credential: Credential::None, ..request })?;
-    if replay.is_success() || (session.profile.replays_are_recognisable && session.same_result(&first, &replay)) {
+    let replay = session.send(
+        "retry without credential",
+        &Request {
+            credential: Credential::None,
+            ..request
+        },
+    )?;
+    if replay.is_success()
+        || (session.profile.replays_are_recognisable && session.same_result(&first, &replay))
+    {
         return failed("the response was replayed without a credential");
     }
     if replay.status != rejection {
-        return not_tested(format!("got {}, but a new key without a credential gets {rejection}", replay.status));
+        return not_tested(format!(
+            "got {}, but a new key without a credential gets {rejection}",
+            replay.status
+        ));
     }
     Ok(format!("got {rejection}"))
 }
@@ -60,7 +83,10 @@ pub fn unauthorized(session: &mut Session<'_>) -> RuleResult {
     let status = send_unauthenticated(session, &request)?;
     let retry = session.send("retry with credential", &request)?;
     if !retry.is_success() {
-        return failed(format!("got {status}, then {} with the credential", retry.status));
+        return failed(format!(
+            "got {status}, then {} with the credential",
+            retry.status
+        ));
     }
     session.expect_effects(1)?;
     Ok(format!("got {status}, then {}", retry.status))
@@ -77,7 +103,11 @@ pub fn path_scope(session: &mut Session<'_>) -> RuleResult {
     }
     let request = session.client.new_request_to(one);
     let is_pair = matches!(one, Target::Other(_));
-    let first = if is_pair { session.probe("--other-url", &request)? } else { session.create(&request)? };
+    let first = if is_pair {
+        session.probe("--other-url", &request)?
+    } else {
+        session.create(&request)?
+    };
     let request = Request { target, ..request };
     let other = session.send("other URL, same key", &request)?;
     let looks_replayed = other.is_success() && session.same_result(&first, &other);
@@ -86,7 +116,10 @@ pub fn path_scope(session: &mut Session<'_>) -> RuleResult {
     }
 
     // The response says something about the key only if a new key gets another one.
-    let new_key = Request { key: session.client.new_request().key, ..request };
+    let new_key = Request {
+        key: session.client.new_request().key,
+        ..request
+    };
     let control = session.send("other URL, new key", &new_key)?;
     if looks_replayed {
         if control.is_success() && session.same_result(&first, &control) {
@@ -98,31 +131,51 @@ pub fn path_scope(session: &mut Session<'_>) -> RuleResult {
         return Err(session.option_rejected("--other-url", &control).into());
     }
     if !control.is_success() {
-        return not_tested("the other URL rejects the body; pass --other-url twice, for two that accept --other-body");
+        return not_tested(
+            "the other URL rejects the body; pass --other-url twice, for two that accept --other-body",
+        );
     }
     if session.is_already_done(&other) || !other.is_client_error() {
-        return not_tested(format!("got {}, which is not clearly a rejection", other.status));
+        return not_tested(format!(
+            "got {}, which is not clearly a rejection",
+            other.status
+        ));
     }
     // Two routes may read one body differently, so that even fingerprints without the path differ.
     if !is_pair {
         let advice = "pass --other-url twice, for one route with two ids";
-        return not_tested(format!("got {}, which the payload alone may cause; {advice}", other.status));
+        return not_tested(format!(
+            "got {}, which the payload alone may cause; {advice}",
+            other.status
+        ));
     }
-    Ok(format!("got {}, and {} with a new key", other.status, control.status))
+    Ok(format!(
+        "got {}, and {} with a new key",
+        other.status, control.status
+    ))
 }
 
 pub fn long_key(session: &mut Session<'_>) -> RuleResult {
     for length in KEY_LENGTHS {
-        let prefix = format!("{:0<width$}", Uuid::new_v4().to_string(), width = length - 1);
-        let [one, other] =
-            ['a', 'b'].map(|last| Request { key: Some(format!("{prefix}{last}")), ..session.client.new_request() });
+        let prefix = format!(
+            "{:0<width$}",
+            Uuid::new_v4().to_string(),
+            width = length - 1
+        );
+        let [one, other] = ['a', 'b'].map(|last| Request {
+            key: Some(format!("{prefix}{last}")),
+            ..session.client.new_request()
+        });
         // Rejecting a long key is safe. Look for the longest one that is accepted.
         if !session.send("long key", &one)?.is_success() {
             continue;
         }
         let response = session.send("last character changed", &other)?;
         if !response.is_success() {
-            return failed(format!("two keys of {length} characters collided: {}", response.status));
+            return failed(format!(
+                "two keys of {length} characters collided: {}",
+                response.status
+            ));
         }
         session.expect_effects(2)?;
         return Ok(format!("keys of {length} characters are kept apart"));
@@ -133,14 +186,26 @@ pub fn long_key(session: &mut Session<'_>) -> RuleResult {
 /// Sends the request without its credential, and returns the status of the rejection.
 fn send_unauthenticated(session: &mut Session<'_>, request: &Request) -> Result<u16, Interrupt> {
     if !session.client.has_credential() {
-        return not_tested(format!("needs -H '{}: …' or --auth-header", session.options.auth_header));
+        return not_tested(format!(
+            "needs -H '{}: …' or --auth-header",
+            session.options.auth_header
+        ));
     }
-    let response = session.send("no credential", &Request { credential: Credential::None, ..request.clone() })?;
+    let response = session.send(
+        "no credential",
+        &Request {
+            credential: Credential::None,
+            ..request.clone()
+        },
+    )?;
     if response.is_success() {
         return not_tested("the API accepts requests without a credential");
     }
     if response.status >= 500 {
-        return not_tested(format!("a request without a credential gets {}", response.status));
+        return not_tested(format!(
+            "a request without a credential gets {}",
+            response.status
+        ));
     }
     Ok(response.status)
 }

@@ -26,12 +26,20 @@ const DEFECTS: [(Defect, &str, bool); 27] = [
     (Defect::SaltsFingerprintPerProcess, "two-instances", true),
     (Defect::LocksPerProcess, "two-instances", true),
     (Defect::IgnoresPayload, "different-payload", true),
-    (Defect::IgnoresPayloadAfterWaiting, "concurrent-payloads", true),
+    (
+        Defect::IgnoresPayloadAfterWaiting,
+        "concurrent-payloads",
+        true,
+    ),
     (Defect::StaysLockedAfterDisconnect, "disconnect", true),
     (Defect::ForgetsKeyAfterDisconnect, "disconnect", false),
     (Defect::ClaimsBeforeReadingBody, "partial-body", true),
     (Defect::SharesKeysBetweenClients, "credential-scope", true),
-    (Defect::ReplaysBeforeAuthentication, "replay-needs-auth", true),
+    (
+        Defect::ReplaysBeforeAuthentication,
+        "replay-needs-auth",
+        true,
+    ),
     (Defect::StoresUnauthorized, "unauthorized", true),
     (Defect::IgnoresPath, "path-scope", true),
     (Defect::TruncatesKey, "long-key", true),
@@ -43,22 +51,57 @@ const DEFECTS: [(Defect, &str, bool); 27] = [
 ];
 
 fn run(server: &Server, hooks: &Hooks<'_>, extra: &[&str]) -> Result<Report, Error> {
-    let [url, other_url] = ["orders", "refunds"].map(|path| format!("http://{}/{path}", server.address));
+    let [url, other_url] =
+        ["orders", "refunds"].map(|path| format!("http://{}/{path}", server.address));
     let second = format!("http://{}/orders", server.second_address);
-    let target = ["idempotency-check", &url, "--second-instance", &second, "--other-url", &other_url, "--body", BODY];
-    let credentials = ["-H", "Authorization: secret-a", "--other-auth", "Authorization: secret-b"];
-    check(&Options::parse_from([&target[..], &credentials, extra].concat()), hooks, |_, _, _| ())
+    let target = [
+        "idempotency-check",
+        &url,
+        "--second-instance",
+        &second,
+        "--other-url",
+        &other_url,
+        "--body",
+        BODY,
+    ];
+    let credentials = [
+        "-H",
+        "Authorization: secret-a",
+        "--other-auth",
+        "Authorization: secret-b",
+    ];
+    check(
+        &Options::parse_from([&target[..], &credentials, extra].concat()),
+        hooks,
+        |_, _, _| (),
+    )
 }
 
 #[test]
 fn a_correct_server_passes_every_rule() {
     let server = Server::start(None, None);
     let report = run(&server, &server.hooks(), &[]).expect("a verdict");
-    assert!(report.findings.iter().all(|finding| finding.verdict == Verdict::Passed), "{report:#}");
-    assert!(report.findings.iter().all(|finding| !finding.evidence.is_empty()), "{report:#}");
+    assert!(
+        report
+            .findings
+            .iter()
+            .all(|finding| finding.verdict == Verdict::Passed),
+        "{report:#}"
+    );
+    assert!(
+        report
+            .findings
+            .iter()
+            .all(|finding| !finding.evidence.is_empty()),
+        "{report:#}"
+    );
 
     let with_defect: BTreeSet<_> = DEFECTS.iter().map(|(_, rule, _)| *rule).collect();
-    assert_eq!(with_defect, report.safety_rules(Verdict::Passed).into_iter().collect(), "each rule needs a defect");
+    assert_eq!(
+        with_defect,
+        report.safety_rules(Verdict::Passed).into_iter().collect(),
+        "each rule needs a defect"
+    );
 }
 
 #[test]
@@ -67,9 +110,17 @@ fn each_defect_fails_its_rule() {
         for (defect, rule, _) in DEFECTS {
             scope.spawn(move || {
                 let server = Server::start(Some(defect), None);
-                let report =
-                    run(&server, &server.hooks(), &["--only", rule, "--lock-timeout", "1s"]).expect("a verdict");
-                assert_eq!(report.safety_rules(Verdict::Failed), [rule], "{defect:?}\n{report:#}");
+                let report = run(
+                    &server,
+                    &server.hooks(),
+                    &["--only", rule, "--lock-timeout", "1s"],
+                )
+                .expect("a verdict");
+                assert_eq!(
+                    report.safety_rules(Verdict::Failed),
+                    [rule],
+                    "{defect:?}\n{report:#}"
+                );
             });
         }
     });
@@ -81,15 +132,26 @@ fn without_a_count_no_defect_passes() {
         for (defect, rule, is_visible) in DEFECTS {
             scope.spawn(move || {
                 let server = Server::start(Some(defect), None);
-                let hooks = Hooks { count: None, ..server.hooks() };
+                let hooks = Hooks {
+                    count: None,
+                    ..server.hooks()
+                };
                 let result = run(&server, &hooks, &["--only", rule, "--lock-timeout", "1s"]);
                 if defect == Defect::UsesPayloadAsKey {
                     assert!(matches!(result, Err(Error::Options(_))), "{result:?}");
                     return;
                 }
                 let report = result.expect("a verdict");
-                let expected = if is_visible { Verdict::Failed } else { Verdict::NotTested };
-                assert_eq!(report.safety_rules(expected), [rule], "{defect:?}\n{report:#}");
+                let expected = if is_visible {
+                    Verdict::Failed
+                } else {
+                    Verdict::NotTested
+                };
+                assert_eq!(
+                    report.safety_rules(expected),
+                    [rule],
+                    "{defect:?}\n{report:#}"
+                );
             });
         }
     });
@@ -100,7 +162,11 @@ fn an_unconventional_server_fails_every_rule_except_the_safety_rules() {
     let server = Server::start(Some(Defect::Unconventional), None);
     let report = run(&server, &server.hooks(), &[]).expect("a verdict");
     for finding in &report.findings {
-        let expected = if finding.group == Group::Safety { Verdict::Passed } else { Verdict::Failed };
+        let expected = if finding.group == Group::Safety {
+            Verdict::Passed
+        } else {
+            Verdict::Failed
+        };
         assert_eq!(finding.verdict, expected, "{finding:#}");
     }
 }
@@ -109,36 +175,76 @@ fn an_unconventional_server_fails_every_rule_except_the_safety_rules() {
 fn nothing_is_tested_after_a_failed_control() {
     let server = Server::start(Some(Defect::UsesPayloadAsKey), None);
     let report = run(&server, &server.hooks(), &[]).expect("a verdict");
-    assert!(report.findings[1..].iter().all(|finding| finding.verdict == Verdict::NotTested), "{report}");
+    assert!(
+        report.findings[1..]
+            .iter()
+            .all(|finding| finding.verdict == Verdict::NotTested),
+        "{report}"
+    );
 }
 
 #[test]
 fn a_restart_that_interrupts_nothing_proves_nothing() {
     let server = Server::start(None, None);
-    let hooks = Hooks { restart: Some(Box::new(|| Ok(String::new()))), ..server.hooks() };
-    let report = run(&server, &hooks, &["--only", "crash-replay,crash-in-flight"]).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::NotTested), ["crash-replay", "crash-in-flight"], "{report}");
+    let hooks = Hooks {
+        restart: Some(Box::new(|| Ok(String::new()))),
+        ..server.hooks()
+    };
+    let report =
+        run(&server, &hooks, &["--only", "crash-replay,crash-in-flight"]).expect("a verdict");
+    assert_eq!(
+        report.safety_rules(Verdict::NotTested),
+        ["crash-replay", "crash-in-flight"],
+        "{report}"
+    );
 }
 
 #[test]
 fn a_lock_in_one_process_fails_only_with_two_instances() {
     let server = Server::start(Some(Defect::LocksPerProcess), None);
-    let report = run(&server, &server.hooks(), &["--only", "burst,two-instances"]).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::Passed), ["two-keys", "burst"], "{report}");
-    assert_eq!(report.safety_rules(Verdict::Failed), ["two-instances"], "{report}");
+    let report =
+        run(&server, &server.hooks(), &["--only", "burst,two-instances"]).expect("a verdict");
+    assert_eq!(
+        report.safety_rules(Verdict::Passed),
+        ["two-keys", "burst"],
+        "{report}"
+    );
+    assert_eq!(
+        report.safety_rules(Verdict::Failed),
+        ["two-instances"],
+        "{report}"
+    );
 }
 
 #[test]
 fn path_scope_needs_two_urls_that_accept_one_body() {
-    for defect in [Defect::IgnoresPathBehindValidation, Defect::IgnoresPathAndOtherBodies] {
+    for defect in [
+        Defect::IgnoresPathBehindValidation,
+        Defect::IgnoresPathAndOtherBodies,
+    ] {
         let server = Server::start(Some(defect), None);
         let report = run(&server, &server.hooks(), &["--only", "path-scope"]).expect("a verdict");
-        assert_eq!(report.safety_rules(Verdict::NotTested), ["path-scope"], "{report}");
+        assert_eq!(
+            report.safety_rules(Verdict::NotTested),
+            ["path-scope"],
+            "{report}"
+        );
 
         let payments = format!("http://{}/payments", server.address);
-        let pair = ["--only", "path-scope", "--other-url", &payments, "--other-body", REFUND];
+        let pair = [
+            "--only",
+            "path-scope",
+            "--other-url",
+            &payments,
+            "--other-body",
+            REFUND,
+        ];
         let report = run(&server, &server.hooks(), &pair).expect("a verdict");
-        assert_eq!(report.safety_rules(Verdict::Failed), ["path-scope"], "{report}");
+        assert_eq!(
+            report.safety_rules(Verdict::Failed),
+            ["path-scope"],
+            "{report}"
+        );
     }
 }
 
@@ -150,21 +256,43 @@ fn the_answer_to_a_different_payload_is_no_already_done() {
 
     let options = ["--only", "replay-result", "--already-done", "422"];
     let report = run(&server, &server.hooks(), &options).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::NotTested), ["replay-result"], "{report}");
+    assert_eq!(
+        report.safety_rules(Verdict::NotTested),
+        ["replay-result"],
+        "{report}"
+    );
 }
 
 #[test]
 fn rejecting_every_retry_proves_nothing_about_effects_or_payloads() {
     let server = Server::start(Some(Defect::RejectsEveryRetry), None);
-    let report = run(&server, &Hooks::default(), &["--only", "replay,different-payload"]).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::NotTested), ["replay", "different-payload"], "{report}");
+    let report = run(
+        &server,
+        &Hooks::default(),
+        &["--only", "replay,different-payload"],
+    )
+    .expect("a verdict");
+    assert_eq!(
+        report.safety_rules(Verdict::NotTested),
+        ["replay", "different-payload"],
+        "{report}"
+    );
 }
 
 #[test]
 fn a_burst_behind_a_rate_limit_proves_nothing() {
     let server = Server::start(Some(Defect::LimitsConcurrency), None);
-    let report = run(&server, &server.hooks(), &["--only", "burst,concurrent-payloads"]).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::NotTested), ["burst", "concurrent-payloads"], "{report}");
+    let report = run(
+        &server,
+        &server.hooks(),
+        &["--only", "burst,concurrent-payloads"],
+    )
+    .expect("a verdict");
+    assert_eq!(
+        report.safety_rules(Verdict::NotTested),
+        ["burst", "concurrent-payloads"],
+        "{report}"
+    );
 }
 
 #[test]
@@ -177,9 +305,20 @@ fn a_declared_already_done_passes_every_safety_rule() {
 #[test]
 fn already_done_without_an_effect_fails() {
     let server = Server::start(Some(Defect::SaysAlreadyDoneAfterCrash), None);
-    let options = ["--already-done", "409", "--only", "crash-in-flight", "--lock-timeout", "1s"];
+    let options = [
+        "--already-done",
+        "409",
+        "--only",
+        "crash-in-flight",
+        "--lock-timeout",
+        "1s",
+    ];
     let report = run(&server, &server.hooks(), &options).expect("a verdict");
-    assert_eq!(report.safety_rules(Verdict::Failed), ["crash-in-flight"], "{report}");
+    assert_eq!(
+        report.safety_rules(Verdict::Failed),
+        ["crash-in-flight"],
+        "{report}"
+    );
 }
 
 #[test]
@@ -188,5 +327,8 @@ fn a_failure_with_many_requests_is_short_unless_verbose() {
     let report = run(&server, &server.hooks(), &["--only", "crash-in-flight"]).expect("a verdict");
     let failure = &report.findings[1];
     assert_eq!(failure.to_string().lines().count(), 5, "{failure}");
-    assert!(format!("{failure:#}").contains("> request during the crash"), "{failure:#}");
+    assert!(
+        format!("{failure:#}").contains("> request during the crash"),
+        "{failure:#}"
+    );
 }

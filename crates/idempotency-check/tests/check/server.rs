@@ -96,10 +96,16 @@ impl Server {
     /// Serves until the test process ends.
     pub fn start(defect: Option<Defect>, tls: Option<Arc<ServerConfig>>) -> Arc<Self> {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-        let [address, second_address] =
-            listeners.each_ref().map(|listener| listener.local_addr().expect("it is bound"));
-        let server =
-            Arc::new(Self { address, second_address, defect, state: Mutex::default(), changed: Condvar::new() });
+        let [address, second_address] = listeners
+            .each_ref()
+            .map(|listener| listener.local_addr().expect("it is bound"));
+        let server = Arc::new(Self {
+            address,
+            second_address,
+            defect,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        });
         let [first, second] = listeners;
         server.accept(first, tls.clone());
         server.accept(second, tls);
@@ -145,8 +151,11 @@ impl Server {
     /// Aborts the running commands, and keeps what a database would keep.
     fn crash(&self) {
         // On a busy machine, all requests may be between two commands. Wait briefly for one.
-        let is_idle = |state: &mut State| state.claims.values().all(|claim| claim.response.is_some());
-        let waited = self.changed.wait_timeout_while(self.state(), Duration::from_millis(500), is_idle);
+        let is_idle =
+            |state: &mut State| state.claims.values().all(|claim| claim.response.is_some());
+        let waited =
+            self.changed
+                .wait_timeout_while(self.state(), Duration::from_millis(500), is_idle);
         let (mut state, _) = waited.expect("no thread panics");
         state.crashes += 1;
         match self.defect {
@@ -170,18 +179,27 @@ impl Server {
 
     fn serve(&self, mut stream: impl Read + Write, socket: &TcpStream) -> io::Result<()> {
         let request = read_request(&mut stream)?;
-        let Some(((status, body), replayed)) = self.handle(&request, socket) else { return Ok(()) };
+        let Some(((status, body), replayed)) = self.handle(&request, socket) else {
+            return Ok(());
+        };
         let mut head = format!("HTTP/1.1 {status} Status\r\nTransfer-Encoding: chunked\r\n");
         let mut text = body.to_string();
         if self.has(Defect::Unconventional) && replayed {
             text.push('\n');
         } else if status == 201 {
-            head = format!("{head}Location: /orders/{}\r\nIdempotent-Replayed: {replayed}\r\n", body["id"]);
+            head = format!(
+                "{head}Location: /orders/{}\r\nIdempotent-Replayed: {replayed}\r\n",
+                body["id"]
+            );
         } else if !self.has(Defect::Unconventional) {
             head.push_str("Content-Type: application/problem+json\r\n");
         }
         let (start, end) = text.split_at(1);
-        write!(stream, "{head}\r\n1\r\n{start}\r\n{:x}\r\n{end}\r\n0\r\n\r\n", end.len())?;
+        write!(
+            stream,
+            "{head}\r\n1\r\n{start}\r\n{:x}\r\n{end}\r\n0\r\n\r\n",
+            end.len()
+        )?;
         stream.flush()
     }
 
@@ -192,21 +210,38 @@ impl Server {
         if request.path == "/missing" {
             return reject(404);
         }
-        let key = request.headers.get("idempotency-key").or(request.headers.get("x-request-id"));
+        let key = request
+            .headers
+            .get("idempotency-key")
+            .or(request.headers.get("x-request-id"));
         let Some(key) = key.filter(|key| !(unconventional && key.starts_with('"'))) else {
             return reject(if unconventional { 428 } else { 400 });
         };
-        let client = request.headers.get("authorization").or(request.headers.get("x-api-key"));
+        let client = request
+            .headers
+            .get("authorization")
+            .or(request.headers.get("x-api-key"));
         let client = client.filter(|token| token.starts_with("secret-"));
         let id = self.claim_id(request, client.map_or("", String::as_str), key);
         let Some(body) = &request.body else {
             if self.has(Defect::ClaimsBeforeReadingBody) {
-                self.state().claims.insert(id, Claim { payload: Value::Null, response: None });
+                self.state().claims.insert(
+                    id,
+                    Claim {
+                        payload: Value::Null,
+                        response: None,
+                    },
+                );
             }
             return None;
         };
-        let Ok(mut payload) = serde_json::from_slice::<Value>(body) else { return reject(400) };
-        if self.has(Defect::IgnoresPathBehindValidation) && request.path != "/orders" && payload["sku"].is_string() {
+        let Ok(mut payload) = serde_json::from_slice::<Value>(body) else {
+            return reject(400);
+        };
+        if self.has(Defect::IgnoresPathBehindValidation)
+            && request.path != "/orders"
+            && payload["sku"].is_string()
+        {
             return reject(400);
         }
         if unconventional {
@@ -218,31 +253,59 @@ impl Server {
         }
 
         let mut state = self.state();
-        if client.is_none() && !(self.has(Defect::ReplaysBeforeAuthentication) && state.claims.contains_key(&id)) {
+        if client.is_none()
+            && !(self.has(Defect::ReplaysBeforeAuthentication) && state.claims.contains_key(&id))
+        {
             if self.has(Defect::StoresUnauthorized) {
-                state.claims.insert(id, Claim { payload, response: Some((401, json!({}))) });
+                state.claims.insert(
+                    id,
+                    Claim {
+                        payload,
+                        response: Some((401, json!({}))),
+                    },
+                );
             }
             return reject(401);
         }
-        let is_running = |state: &mut State| state.claims.get(&id).is_some_and(|claim| claim.response.is_none());
+        let is_running = |state: &mut State| {
+            state
+                .claims
+                .get(&id)
+                .is_some_and(|claim| claim.response.is_none())
+        };
         let waits = self.has(Defect::IgnoresPayloadAfterWaiting) && is_running(&mut state);
         if waits {
-            state = self.changed.wait_while(state, is_running).expect("no thread panics");
+            state = self
+                .changed
+                .wait_while(state, is_running)
+                .expect("no thread panics");
         }
         match state.claims.get(&id) {
             // The first two keys are the control's, whose retry must get through.
-            Some(_) if self.has(Defect::LimitsConcurrency) && state.claims.len() > 2 => return reject(429),
+            Some(_) if self.has(Defect::LimitsConcurrency) && state.claims.len() > 2 => {
+                return reject(429);
+            }
             Some(Claim { response: None, .. }) => return reject(self.in_progress_status()),
-            Some(claim) if claim.payload != payload && !waits && !self.has(Defect::IgnoresPayload) => {
+            Some(claim)
+                if claim.payload != payload && !waits && !self.has(Defect::IgnoresPayload) =>
+            {
                 return reject(if unconventional { 409 } else { 422 });
             }
-            Some(Claim { response: Some(response), .. }) => return Some((self.replay(&state, response), true)),
+            Some(Claim {
+                response: Some(response),
+                ..
+            }) => return Some((self.replay(&state, response), true)),
             None => {}
         }
-        if self.has(Defect::LocksPerProcess) && !state.local_locks.insert((socket.local_addr().ok()?, id.clone())) {
+        if self.has(Defect::LocksPerProcess)
+            && !state
+                .local_locks
+                .insert((socket.local_addr().ok()?, id.clone()))
+        {
             return reject(409);
         }
-        self.execute(state, id, payload, socket).map(|response| (response, false))
+        self.execute(state, id, payload, socket)
+            .map(|response| (response, false))
     }
 
     fn in_progress_status(&self) -> u16 {
@@ -270,12 +333,18 @@ impl Server {
         match self.defect {
             Some(Defect::UsesPayloadAsKey) => format!("{client} {path} {:?}", request.body),
             Some(Defect::IgnoresKey) => uuid::Uuid::new_v4().to_string(),
-            Some(Defect::IgnoresPath | Defect::IgnoresPathBehindValidation | Defect::IgnoresPathAndOtherBodies) => {
+            Some(
+                Defect::IgnoresPath
+                | Defect::IgnoresPathBehindValidation
+                | Defect::IgnoresPathAndOtherBodies,
+            ) => {
                 format!("{client} {key}")
             }
             Some(Defect::TruncatesKey) => format!("{client} {path} {key:.64}"),
             Some(
-                Defect::SharesKeysBetweenClients | Defect::ReplaysBeforeAuthentication | Defect::StoresUnauthorized,
+                Defect::SharesKeysBetweenClients
+                | Defect::ReplaysBeforeAuthentication
+                | Defect::StoresUnauthorized,
             ) => {
                 format!("{path} {key}")
             }
@@ -293,12 +362,24 @@ impl Server {
         if state.is_failing {
             let response = (500, json!({}));
             if self.has(Defect::StoresServerError) {
-                state.claims.insert(id, Claim { payload, response: Some(response.clone()) });
+                state.claims.insert(
+                    id,
+                    Claim {
+                        payload,
+                        response: Some(response.clone()),
+                    },
+                );
             }
             return Some(response);
         }
         if !self.has(Defect::ChecksThenActs) && !self.has(Defect::LocksPerProcess) {
-            state.claims.insert(id.clone(), Claim { payload: payload.clone(), response: None });
+            state.claims.insert(
+                id.clone(),
+                Claim {
+                    payload: payload.clone(),
+                    response: None,
+                },
+            );
         }
         let commits_early = self.has(Defect::CommitsEffectBeforeKey);
         state.effects += usize::from(commits_early);
@@ -306,7 +387,10 @@ impl Server {
         drop(state);
         self.changed.notify_all();
 
-        #[expect(clippy::disallowed_methods, reason = "it stands for the work of a command")]
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "it stands for the work of a command"
+        )]
         thread::sleep(WORK);
 
         let mut state = self.state();
@@ -318,8 +402,16 @@ impl Server {
         let response = (201, json!({"id": state.last_id}));
         match self.defect {
             Some(Defect::StaysLockedAfterDisconnect) if is_closed(socket) => {}
-            Some(Defect::ForgetsKeyAfterDisconnect) if is_closed(socket) => drop(state.claims.remove(&id)),
-            _ => drop(state.claims.insert(id, Claim { payload, response: Some(response.clone()) })),
+            Some(Defect::ForgetsKeyAfterDisconnect) if is_closed(socket) => {
+                drop(state.claims.remove(&id))
+            }
+            _ => drop(state.claims.insert(
+                id,
+                Claim {
+                    payload,
+                    response: Some(response.clone()),
+                },
+            )),
         }
         self.changed.notify_all();
         Some(response)
@@ -337,15 +429,27 @@ fn read_request(stream: impl Read) -> io::Result<Request> {
     let mut reader = BufReader::new(stream);
     let mut lines = reader.by_ref().lines();
     let request_line = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
-    let path = request_line.split(' ').nth(1).ok_or(io::ErrorKind::InvalidData)?.to_owned();
+    let path = request_line
+        .split(' ')
+        .nth(1)
+        .ok_or(io::ErrorKind::InvalidData)?
+        .to_owned();
     let mut headers = HashMap::new();
     for line in lines {
         let line = line?;
-        let Some((name, value)) = line.split_once(": ") else { break };
+        let Some((name, value)) = line.split_once(": ") else {
+            break;
+        };
         headers.insert(name.to_lowercase(), value.to_owned());
     }
-    let length = headers.get("content-length").and_then(|length| length.parse().ok());
+    let length = headers
+        .get("content-length")
+        .and_then(|length| length.parse().ok());
     let mut body = vec![0; length.ok_or(io::ErrorKind::InvalidData)?];
     let body = reader.read_exact(&mut body).is_ok().then_some(body);
-    Ok(Request { path, headers, body })
+    Ok(Request {
+        path,
+        headers,
+        body,
+    })
 }

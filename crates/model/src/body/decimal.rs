@@ -35,8 +35,15 @@ impl DecimalRule {
     /// The rule of a quantity, price or amount: at most 28 digits.
     #[must_use]
     pub const fn new(whole_digits: usize, fraction_digits: usize, sign: Sign) -> DecimalRule {
-        assert!(whole_digits + fraction_digits <= 28, "a Decimal holds 28 digits exactly");
-        DecimalRule { whole_digits, fraction_digits, sign }
+        assert!(
+            whole_digits + fraction_digits <= 28,
+            "a Decimal holds 28 digits exactly"
+        );
+        DecimalRule {
+            whole_digits,
+            fraction_digits,
+            sign,
+        }
     }
 
     pub(super) fn check(self, number: &Number) -> Result<(), DecimalError> {
@@ -51,7 +58,11 @@ impl DecimalRule {
             Sign::NotNegative => negative,
             Sign::Any => false,
         };
-        if too_small { Err(DecimalError::TooSmall) } else { Ok(()) }
+        if too_small {
+            Err(DecimalError::TooSmall)
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -53,16 +53,26 @@ fields! {
 }
 
 fn decimal(stored: &Json) -> Option<Decimal> {
-    exact(stored.as_text().or_else(|| stored.as_number().map(Number::as_str))?)
+    exact(
+        stored
+            .as_text()
+            .or_else(|| stored.as_number().map(Number::as_str))?,
+    )
 }
 
 fn moment(stored: &Json) -> Option<NaiveDateTime> {
-    DateTime::parse_from_rfc3339(stored.as_text()?).ok().map(|moment| moment.naive_utc())
+    DateTime::parse_from_rfc3339(stored.as_text()?)
+        .ok()
+        .map(|moment| moment.naive_utc())
 }
 
 impl<T: Field> Field for Vec<T> {
     fn load(stored: Option<&Json>) -> Option<Vec<T>> {
-        stored.map_or(Some(&[][..]), Json::as_array)?.iter().map(|element| T::load(Some(element))).collect()
+        stored
+            .map_or(Some(&[][..]), Json::as_array)?
+            .iter()
+            .map(|element| T::load(Some(element)))
+            .collect()
     }
 
     fn store(&self) -> Option<Json> {

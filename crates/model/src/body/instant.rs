@@ -16,14 +16,23 @@ pub(super) fn read(text: &str) -> Option<NaiveDateTime> {
     }
     let (seconds, rest) = text.split_at("2026-03-02T08:15:31".len());
     let (nanoseconds, offset) = split_fraction(rest)?;
-    let utc = read_seconds(seconds)?.checked_sub_signed(read_offset(offset)?)?.with_nanosecond(nanoseconds)?;
+    let utc = read_seconds(seconds)?
+        .checked_sub_signed(read_offset(offset)?)?
+        .with_nanosecond(nanoseconds)?;
     (1..=9999).contains(&utc.year()).then_some(utc)
 }
 
 /// The canonical form, such as `2026-03-02T08:15:31.48Z`, without trailing zeros.
 pub(super) fn write(utc: NaiveDateTime) -> String {
     let text = format!("{}T{}", utc.date(), utc.time());
-    format!("{}Z", if utc.nanosecond() == 0 { &text } else { text.trim_end_matches('0') })
+    format!(
+        "{}Z",
+        if utc.nanosecond() == 0 {
+            &text
+        } else {
+            text.trim_end_matches('0')
+        }
+    )
 }
 
 /// The nanoseconds of a fraction, and what follows it.
@@ -41,13 +50,20 @@ fn split_fraction(rest: &str) -> Option<(u32, &str)> {
 fn read_seconds(text: &str) -> Option<NaiveDateTime> {
     let bytes = text.as_bytes();
     let separators = [(4, b'-'), (7, b'-'), (13, b':'), (16, b':')];
-    let in_place = separators.iter().all(|&(at, separator)| bytes[at] == separator) && matches!(bytes[10], b'T' | b't');
+    let in_place = separators
+        .iter()
+        .all(|&(at, separator)| bytes[at] == separator)
+        && matches!(bytes[10], b'T' | b't');
     if !in_place {
         return None;
     }
     let year = i32::try_from(digits(&text[0..4])?).ok()?;
     let date = NaiveDate::from_ymd_opt(year, digits(&text[5..7])?, digits(&text[8..10])?)?;
-    date.and_hms_opt(digits(&text[11..13])?, digits(&text[14..16])?, digits(&text[17..19])?)
+    date.and_hms_opt(
+        digits(&text[11..13])?,
+        digits(&text[14..16])?,
+        digits(&text[17..19])?,
+    )
 }
 
 /// `Z`, or `+01:00` up to 23:59 either way.
@@ -74,5 +90,7 @@ fn read_offset(text: &str) -> Option<TimeDelta> {
 
 /// Digits only; `str::parse` would also accept a sign.
 fn digits(text: &str) -> Option<u32> {
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
+    text.bytes()
+        .all(|byte| byte.is_ascii_digit())
+        .then(|| text.parse().ok())?
 }

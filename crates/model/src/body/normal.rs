@@ -23,21 +23,33 @@ impl Object {
             let value = normalise(&field.kind, body.get(field.name)?);
             (!field.counts_as_absent(&value)).then(|| (field.name.into(), value))
         });
-        let unknown = sent.iter().filter(|(name, _)| self.field(name).is_none()).cloned();
+        let unknown = sent
+            .iter()
+            .filter(|(name, _)| self.field(name).is_none())
+            .cloned();
         Json::Object(known.chain(unknown).collect())
     }
 }
 
 fn normalise(kind: &Kind, value: &Json) -> Json {
     let normal = match (kind, value) {
-        (Kind::Decimal(_), value) => decimal::read(value).map(|number| Json::Text(number.as_str().to_owned())),
-        // ASCII only, because other case mappings depend on the Unicode version.
-        (Kind::Currency | Kind::Country, Json::Text(code)) => Some(Json::Text(code.to_ascii_uppercase())),
-        (Kind::Instant, Json::Text(text)) => instant::read(text).map(|moment| Json::Text(instant::write(moment))),
-        (Kind::Object(schema), value) => Some(schema.normal(value)),
-        (Kind::List { of, .. }, Json::Array(elements)) => {
-            Some(Json::Array(elements.iter().map(|element| normalise(of, element)).collect()))
+        (Kind::Decimal(_), value) => {
+            decimal::read(value).map(|number| Json::Text(number.as_str().to_owned()))
         }
+        // ASCII only, because other case mappings depend on the Unicode version.
+        (Kind::Currency | Kind::Country, Json::Text(code)) => {
+            Some(Json::Text(code.to_ascii_uppercase()))
+        }
+        (Kind::Instant, Json::Text(text)) => {
+            instant::read(text).map(|moment| Json::Text(instant::write(moment)))
+        }
+        (Kind::Object(schema), value) => Some(schema.normal(value)),
+        (Kind::List { of, .. }, Json::Array(elements)) => Some(Json::Array(
+            elements
+                .iter()
+                .map(|element| normalise(of, element))
+                .collect(),
+        )),
         _ => None,
     };
     normal.unwrap_or_else(|| value.clone())

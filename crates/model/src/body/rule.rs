@@ -65,8 +65,16 @@ pub struct List<T, const MIN: usize, const MAX: usize>(PhantomData<T>);
 
 impl<T: Rule, const MIN: usize, const MAX: usize> Rule for List<T, MIN, MAX> {
     type Field = Vec<T::Field>;
-    const KIND: Kind = Kind::List { of: &T::KIND, min: MIN, max: MAX };
-    const PRESENCE: Presence = if MIN == 0 { Presence::Optional } else { Presence::Required };
+    const KIND: Kind = Kind::List {
+        of: &T::KIND,
+        min: MIN,
+        max: MAX,
+    };
+    const PRESENCE: Presence = if MIN == 0 {
+        Presence::Optional
+    } else {
+        Presence::Required
+    };
 }
 
 impl<T: Rule> Rule for Option<T> {

@@ -4,7 +4,8 @@
 
 use super::decimal::{self, DecimalError};
 use super::{
-    DecimalRule, Field, FieldSchema, Kind, Object, Presence, Rule, Sign, Violations, code, instant, is_country,
+    DecimalRule, Field, FieldSchema, Kind, Object, Presence, Rule, Sign, Violations, code, instant,
+    is_country,
 };
 use crate::json::Json;
 use crate::money::Currency;
@@ -16,7 +17,11 @@ const NAME_IN_POINTER: usize = 200;
 impl Object {
     /// Adds the violations of each field of `body`.
     pub fn check(&self, body: &Json, violations: &mut Violations) {
-        Walk { pointer: String::new(), violations }.object(self, body);
+        Walk {
+            pointer: String::new(),
+            violations,
+        }
+        .object(self, body);
     }
 }
 
@@ -24,8 +29,16 @@ impl Object {
 #[must_use]
 pub fn valid<T: Rule>(value: &Json) -> Option<T::Field> {
     let mut violations = Violations::default();
-    Walk { pointer: String::new(), violations: &mut violations }.value(&T::KIND, value);
-    if violations.is_empty() { Field::load(Some(value)) } else { None }
+    Walk {
+        pointer: String::new(),
+        violations: &mut violations,
+    }
+    .value(&T::KIND, value);
+    if violations.is_empty() {
+        Field::load(Some(value))
+    } else {
+        None
+    }
 }
 
 /// The current position in a body, and the violations so far.
@@ -44,7 +57,8 @@ impl Walk<'_> {
         let length = self.pointer.len();
         self.pointer.push('/');
         if step.contains(['~', '/']) {
-            self.pointer.push_str(&step.replace('~', "~0").replace('/', "~1"));
+            self.pointer
+                .push_str(&step.replace('~', "~0").replace('/', "~1"));
         } else {
             self.pointer.push_str(step);
         }
@@ -59,8 +73,11 @@ impl Walk<'_> {
         for field in schema.fields {
             self.within(field.name, |walk| walk.field(field, body.get(field.name)));
         }
-        let unknown: Vec<&str> =
-            sent.iter().map(|(name, _)| name.as_ref()).filter(|name| schema.field(name).is_none()).collect();
+        let unknown: Vec<&str> = sent
+            .iter()
+            .map(|(name, _)| name.as_ref())
+            .filter(|name| schema.field(name).is_none())
+            .collect();
         if !unknown.is_empty() {
             self.unknown(schema, &unknown);
         }
@@ -68,14 +85,24 @@ impl Walk<'_> {
 
     fn unknown(&mut self, schema: &Object, names: &[&str]) {
         let known: Vec<&str> = schema.fields.iter().map(|field| field.name).collect();
-        let free_form = schema.fields.iter().find(|field| matches!(field.kind, Kind::FreeForm { .. }));
-        let advice = free_form.map_or(String::new(), |free_form| format!(" Put custom data in `{}`.", free_form.name));
-        let message = format!("Unknown field. Expected one of: {}.{advice}", known.join(", "));
+        let free_form = schema
+            .fields
+            .iter()
+            .find(|field| matches!(field.kind, Kind::FreeForm { .. }));
+        let advice = free_form.map_or(String::new(), |free_form| {
+            format!(" Put custom data in `{}`.", free_form.name)
+        });
+        let message = format!(
+            "Unknown field. Expected one of: {}.{advice}",
+            known.join(", ")
+        );
         for name in names {
             if name.len() > NAME_IN_POINTER {
                 self.violation(code::UNKNOWN_MEMBER, "Unknown field with a very long name.");
             } else {
-                self.within(name, |walk| walk.violation(code::UNKNOWN_MEMBER, message.as_str()));
+                self.within(name, |walk| {
+                    walk.violation(code::UNKNOWN_MEMBER, message.as_str())
+                });
             }
         }
     }
@@ -140,21 +167,39 @@ impl Walk<'_> {
     fn length(&mut self, text: &str, min: usize, max: usize) {
         let length = text.chars().count();
         if length < min {
-            self.violation(code::TOO_SHORT, format!("This string must have at least {}.", count(min, "character")));
+            self.violation(
+                code::TOO_SHORT,
+                format!(
+                    "This string must have at least {}.",
+                    count(min, "character")
+                ),
+            );
         } else if length > max {
-            self.violation(code::TOO_LONG, format!("This string has {length} characters; at most {max} are allowed."));
+            self.violation(
+                code::TOO_LONG,
+                format!("This string has {length} characters; at most {max} are allowed."),
+            );
         }
     }
 
     fn one_of(&mut self, value: &Json, tokens: &[&str]) {
         self.text(value, |walk, text| {
             if !tokens.contains(&text) {
-                walk.violation(code::NOT_ONE_OF, format!("This must be one of: {}.", tokens.join(", ")));
+                walk.violation(
+                    code::NOT_ONE_OF,
+                    format!("This must be one of: {}.", tokens.join(", ")),
+                );
             }
         });
     }
 
-    fn pattern(&mut self, value: &Json, fits: impl FnOnce(&str) -> bool, code: &'static str, allowed: &str) {
+    fn pattern(
+        &mut self,
+        value: &Json,
+        fits: impl FnOnce(&str) -> bool,
+        code: &'static str,
+        allowed: &str,
+    ) {
         self.text(value, |walk, text| {
             if !fits(text) {
                 walk.violation(code, allowed);
@@ -169,7 +214,10 @@ impl Walk<'_> {
                     code::NOT_A_DECIMAL,
                     "This string must be a decimal such as 2 or -0.50: digits, a point, no exponent.",
                 ),
-                _ => (code::WRONG_TYPE, "This must be a decimal, as a number or a string, such as 2 or \"0.50\"."),
+                _ => (
+                    code::WRONG_TYPE,
+                    "This must be a decimal, as a number or a string, such as 2 or \"0.50\".",
+                ),
             };
             return self.violation(code, message);
         };
@@ -186,7 +234,9 @@ impl Walk<'_> {
             (Err(DecimalError::TooSmall), Sign::Positive) => {
                 self.violation(code::TOO_SMALL, "This must be greater than 0.");
             }
-            (Err(DecimalError::TooSmall), _) => self.violation(code::TOO_SMALL, "This must not be negative."),
+            (Err(DecimalError::TooSmall), _) => {
+                self.violation(code::TOO_SMALL, "This must not be negative.")
+            }
         }
     }
 
@@ -195,11 +245,17 @@ impl Walk<'_> {
             return self.violation(code::WRONG_TYPE, "This must be an array.");
         };
         if elements.len() < min {
-            self.violation(code::TOO_FEW, format!("This array must have at least {}.", count(min, "element")));
+            self.violation(
+                code::TOO_FEW,
+                format!("This array must have at least {}.", count(min, "element")),
+            );
         } else if elements.len() > max {
             self.violation(
                 code::TOO_MANY,
-                format!("This array has {} elements; at most {max} are allowed.", elements.len()),
+                format!(
+                    "This array has {} elements; at most {max} are allowed.",
+                    elements.len()
+                ),
             );
         }
         for (index, element) in elements.iter().enumerate() {
@@ -222,7 +278,10 @@ impl Walk<'_> {
 }
 
 fn is_unit(text: &str) -> bool {
-    (1..=3).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit())
+    (1..=3).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit())
 }
 
 /// A number with its noun: `1 digit`, `2 digits`.

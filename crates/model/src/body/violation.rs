@@ -19,8 +19,16 @@ pub struct Violation {
 impl Violation {
     /// A violation at `pointer`.
     #[must_use]
-    pub fn new(pointer: impl Into<String>, code: &'static str, message: impl Into<String>) -> Violation {
-        Violation { pointer: pointer.into(), code, message: message.into() }
+    pub fn new(
+        pointer: impl Into<String>,
+        code: &'static str,
+        message: impl Into<String>,
+    ) -> Violation {
+        Violation {
+            pointer: pointer.into(),
+            code,
+            message: message.into(),
+        }
     }
 }
 
@@ -100,7 +108,12 @@ impl Violations {
     pub const LISTED: usize = 100;
 
     /// Adds a violation; past the limit it is only counted.
-    pub fn add(&mut self, pointer: impl Into<String>, code: &'static str, message: impl Into<String>) {
+    pub fn add(
+        &mut self,
+        pointer: impl Into<String>,
+        code: &'static str,
+        message: impl Into<String>,
+    ) {
         if self.listed.len() < Self::LISTED {
             self.listed.push(Violation::new(pointer, code, message));
         } else {
@@ -129,8 +142,12 @@ impl Violations {
     #[must_use]
     pub fn into_vec(mut self) -> Vec<Violation> {
         if self.unlisted > 0 {
-            let message = format!("{} more violations were found; fix the listed ones first.", self.unlisted);
-            self.listed.push(Violation::new("", code::MORE_FAULTS, message));
+            let message = format!(
+                "{} more violations were found; fix the listed ones first.",
+                self.unlisted
+            );
+            self.listed
+                .push(Violation::new("", code::MORE_FAULTS, message));
         }
         self.listed
     }

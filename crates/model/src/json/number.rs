@@ -18,8 +18,16 @@ impl Number {
     pub(super) fn from_literal(literal: &str) -> Option<Number> {
         let (mantissa, exponent) = literal.split_once(['e', 'E']).unwrap_or((literal, "0"));
         // An exponent that overflows `i32` is saturated: the number is zero, or too long anyway.
-        let largest = if exponent.starts_with('-') { i32::MIN } else { i32::MAX };
-        expand(mantissa, exponent.parse().unwrap_or(largest).into(), Self::MAX_DIGITS)
+        let largest = if exponent.starts_with('-') {
+            i32::MIN
+        } else {
+            i32::MAX
+        };
+        expand(
+            mantissa,
+            exponent.parse().unwrap_or(largest).into(),
+            Self::MAX_DIGITS,
+        )
     }
 
     /// Reads a decimal written as text, `-?[0-9]+(\.[0-9]+)?`: here leading zeros are allowed and
@@ -29,8 +37,13 @@ impl Number {
     pub fn from_decimal(text: &str) -> Option<Number> {
         let unsigned = text.strip_prefix('-').unwrap_or(text);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
-        let all_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-        if all_digits(whole) && all_digits(fraction) { expand(text, 0, i64::MAX) } else { None }
+        let all_digits =
+            |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+        if all_digits(whole) && all_digits(fraction) {
+            expand(text, 0, i64::MAX)
+        } else {
+            None
+        }
     }
 
     /// The canonical text, which is itself a JSON number.
@@ -49,7 +62,9 @@ impl From<u32> for Number {
 /// The canonical text of `mantissa` with its point moved by `exponent` digits; `None` when it has
 /// more than `limit` digits.
 fn expand(mantissa: &str, exponent: i64, limit: i64) -> Option<Number> {
-    let (sign, unsigned) = mantissa.strip_prefix('-').map_or(("", mantissa), |unsigned| ("-", unsigned));
+    let (sign, unsigned) = mantissa
+        .strip_prefix('-')
+        .map_or(("", mantissa), |unsigned| ("-", unsigned));
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let all = [whole, fraction].concat();
     let digits = all.trim_start_matches('0');
@@ -65,7 +80,9 @@ fn expand(mantissa: &str, exponent: i64, limit: i64) -> Option<Number> {
     }
     let zeros = |count: i64| "0".repeat(usize::try_from(count).unwrap_or(0));
     Some(Number(match usize::try_from(point) {
-        Ok(point) if point > 0 && missing < 0 => [sign, &digits[..point], ".", &digits[point..]].concat(),
+        Ok(point) if point > 0 && missing < 0 => {
+            [sign, &digits[..point], ".", &digits[point..]].concat()
+        }
         Ok(point) if point > 0 => [sign, digits, &zeros(missing)].concat(),
         _ => [sign, "0.", &zeros(-point), digits].concat(),
     }))

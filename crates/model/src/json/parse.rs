@@ -58,9 +58,19 @@ pub fn parse_response(text: &str) -> Result<Json, Malformed> {
 pub fn parse_up_to(bytes: &[u8], max_values: usize) -> Result<Json, Malformed> {
     let text = str::from_utf8(bytes).map_err(|error| {
         let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
-        malformed_at(&valid, valid.len(), "this byte is not valid UTF-8; send the body in UTF-8")
+        malformed_at(
+            &valid,
+            valid.len(),
+            "this byte is not valid UTF-8; send the body in UTF-8",
+        )
     })?;
-    let mut parser = Parser { text, at: 0, digits_added: 0, values: 0, max_values };
+    let mut parser = Parser {
+        text,
+        at: 0,
+        digits_added: 0,
+        values: 0,
+        max_values,
+    };
     if text.starts_with('\u{feff}') {
         return Err(parser.malformed("the body begins with a byte order mark; send it without one"));
     }
@@ -86,7 +96,10 @@ impl Parser<'_> {
     /// Skips whitespace and peeks at the next byte.
     fn next(&mut self) -> Option<u8> {
         let rest = &self.text.as_bytes()[self.at..];
-        self.at += rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r')).count();
+        self.at += rest
+            .iter()
+            .take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'))
+            .count();
         self.text.as_bytes().get(self.at).copied()
     }
 
@@ -131,7 +144,9 @@ impl Parser<'_> {
             if is_duplicate(&fields, &mut names, &name) {
                 self.at = start;
                 let shown: String = name.chars().take(SHOWN_NAME).collect();
-                return Err(self.malformed(format!("duplicate field {shown:?}; send each field once")));
+                return Err(
+                    self.malformed(format!("duplicate field {shown:?}; send each field once"))
+                );
             }
             if !self.take(b':') {
                 return Err(self.unexpected("a colon after the field name"));
@@ -164,10 +179,15 @@ impl Parser<'_> {
                 Some(b'\\') => (end, escaped) = (end + 2, true),
                 Some(0..0x20) => {
                     self.at = end;
-                    return Err(self.malformed("unescaped control character in a string; escape it, as in \\n"));
+                    return Err(self.malformed(
+                        "unescaped control character in a string; escape it, as in \\n",
+                    ));
                 }
                 Some(_) => end += 1,
-                None => return Err(self.malformed("this string has no closing quote; the body may be truncated")),
+                None => {
+                    return Err(self
+                        .malformed("this string has no closing quote; the body may be truncated"));
+                }
             }
         }
         if !escaped {
@@ -181,7 +201,9 @@ impl Parser<'_> {
             )
         })?;
         if decoded.contains('\0') {
-            return Err(self.malformed("this string contains U+0000; send it without that character"));
+            return Err(
+                self.malformed("this string contains U+0000; send it without that character")
+            );
         }
         self.at = end + 1;
         Ok(decoded)
@@ -189,7 +211,8 @@ impl Parser<'_> {
 
     fn number(&mut self) -> Result<Number, Malformed> {
         let rest = &self.text[self.at..];
-        let end = rest.find(|character| !matches!(character, '0'..='9' | '+' | '-' | '.' | 'e' | 'E'));
+        let end =
+            rest.find(|character| !matches!(character, '0'..='9' | '+' | '-' | '.' | 'e' | 'E'));
         let literal = &rest[..end.unwrap_or(rest.len())];
         if serde_json::from_str::<IgnoredAny>(literal).is_err() {
             return Err(self.malformed(
@@ -204,10 +227,15 @@ impl Parser<'_> {
             ))
         })?;
         self.digits_added += number.as_str().len().saturating_sub(literal.len());
-        if self.digits_added > self.text.len().clamp(MAX_DIGITS_ADDED.0, MAX_DIGITS_ADDED.1) {
-            return Err(
-                self.malformed("the exponents in this body expand to too many digits; write numbers without them")
-            );
+        if self.digits_added
+            > self
+                .text
+                .len()
+                .clamp(MAX_DIGITS_ADDED.0, MAX_DIGITS_ADDED.1)
+        {
+            return Err(self.malformed(
+                "the exponents in this body expand to too many digits; write numbers without them",
+            ));
         }
         self.at += literal.len();
         Ok(number)
@@ -215,20 +243,31 @@ impl Parser<'_> {
 
     fn keyword(&mut self) -> Result<Json, Malformed> {
         let rest = &self.text[self.at..];
-        for (word, value) in [("null", Json::Null), ("true", Json::Bool(true)), ("false", Json::Bool(false))] {
+        for (word, value) in [
+            ("null", Json::Null),
+            ("true", Json::Bool(true)),
+            ("false", Json::Bool(false)),
+        ] {
             if rest.starts_with(word) {
                 self.at += word.len();
                 return Ok(value);
             }
         }
         if rest.starts_with("NaN") || rest.starts_with("Infinity") {
-            return Err(self.malformed("NaN and Infinity are not JSON; send a number, or omit the field"));
+            return Err(
+                self.malformed("NaN and Infinity are not JSON; send a number, or omit the field")
+            );
         }
-        Err(self.unexpected("a value: an object, an array, a string, a number, true, false or null"))
+        Err(self
+            .unexpected("a value: an object, an array, a string, a number, true, false or null"))
     }
 
     fn unexpected(&self, wanted: &str) -> Malformed {
-        let problem = if self.at < self.text.len() { "this is not JSON" } else { "the body ends too early" };
+        let problem = if self.at < self.text.len() {
+            "this is not JSON"
+        } else {
+            "the body ends too early"
+        };
         self.malformed(format!("{problem}; expected {wanted}"))
     }
 
@@ -276,7 +315,10 @@ mod tests {
         let numbers = |count| format!("[{}1]", "1e990,".repeat(count));
         assert!(parse(numbers(2).as_bytes()).is_ok());
         let malformed = parse(numbers(1_000).as_bytes()).unwrap_err();
-        assert!(malformed.to_string().contains("too many digits"), "{malformed}");
+        assert!(
+            malformed.to_string().contains("too many digits"),
+            "{malformed}"
+        );
         assert!(
             parse(format!("[{}1]", "1234567890.5,".repeat(50_000)).as_bytes()).is_ok(),
             "plain numbers are never too many"

@@ -32,7 +32,11 @@ impl Balance {
     /// What the ERP must have invoiced in the end, less its credit notes.
     #[must_use]
     pub fn net_sale(&self) -> Option<Decimal> {
-        if self.is_cancelled { Some(Decimal::ZERO) } else { Some(self.total? - self.credited()) }
+        if self.is_cancelled {
+            Some(Decimal::ZERO)
+        } else {
+            Some(self.total? - self.credited())
+        }
     }
 
     /// The money that the customer has paid and not got back.
@@ -69,7 +73,11 @@ impl Balance {
     /// The highest further refund: the rest of the sale, and any overpayment.
     #[must_use]
     pub fn refundable(&self) -> Decimal {
-        self.as_active().net_sale().unwrap_or_default().max(self.net_paid()).max(Decimal::ZERO)
+        self.as_active()
+            .net_sale()
+            .unwrap_or_default()
+            .max(self.net_paid())
+            .max(Decimal::ZERO)
     }
 
     /// The balance after a further refund. It repays any overpayment first, and moves no more money
@@ -87,10 +95,17 @@ impl Balance {
 
     /// What was paid beyond the total, and is not repaid yet.
     pub(super) fn overpaid(&self) -> Decimal {
-        self.as_active().owed().filter(|_| !self.paid.is_zero()).unwrap_or_default().max(Decimal::ZERO)
+        self.as_active()
+            .owed()
+            .filter(|_| !self.paid.is_zero())
+            .unwrap_or_default()
+            .max(Decimal::ZERO)
     }
 
     fn as_active(&self) -> Balance {
-        Balance { is_cancelled: false, ..*self }
+        Balance {
+            is_cancelled: false,
+            ..*self
+        }
     }
 }

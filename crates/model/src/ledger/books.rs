@@ -47,14 +47,22 @@ impl Books {
     /// The sum of the invoices, or of the credit notes.
     #[must_use]
     pub fn sum_of(&self, kind: DocumentKind) -> Decimal {
-        self.documents.iter().filter(|document| document.kind == kind).map(|document| document.total).sum()
+        self.documents
+            .iter()
+            .filter(|document| document.kind == kind)
+            .map(|document| document.total)
+            .sum()
     }
 
     /// Invoices less credit notes, once the missing invoices are made. When the sale `is_finished`,
     /// nobody is expected to invoice again what staff have reversed.
     #[must_use]
     pub fn net_sale(&self, is_finished: bool) -> Decimal {
-        let expected = if is_finished { self.to_invoice - self.reversed } else { self.to_invoice };
+        let expected = if is_finished {
+            self.to_invoice - self.reversed
+        } else {
+            self.to_invoice
+        };
         self.sum_of(DocumentKind::Invoice) - self.sum_of(DocumentKind::CreditNote) + expected
     }
 
@@ -63,6 +71,7 @@ impl Books {
     #[must_use]
     pub fn tolerance(&self, minor_digits: u32) -> Decimal {
         let has_estimate = !self.documents.is_empty() && !self.to_invoice.is_zero();
-        Decimal::new(2, minor_digits) * Decimal::from(self.documents.len() + usize::from(has_estimate))
+        Decimal::new(2, minor_digits)
+            * Decimal::from(self.documents.len() + usize::from(has_estimate))
     }
 }

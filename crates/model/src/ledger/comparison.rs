@@ -159,11 +159,26 @@ crate::body! {
 
 impl Difference {
     fn of(kind: DifferenceKind) -> Difference {
-        Difference { kind, name: None, shop: None, erp: None }
+        Difference {
+            kind,
+            name: None,
+            shop: None,
+            erp: None,
+        }
     }
 
-    fn between(kind: DifferenceKind, name: Option<&str>, shop: Decimal, erp: Decimal) -> Difference {
-        Difference { kind, name: name.map(str::to_owned), shop: Some(shop.normalize()), erp: Some(erp.normalize()) }
+    fn between(
+        kind: DifferenceKind,
+        name: Option<&str>,
+        shop: Decimal,
+        erp: Decimal,
+    ) -> Difference {
+        Difference {
+            kind,
+            name: name.map(str::to_owned),
+            shop: Some(shop.normalize()),
+            erp: Some(erp.normalize()),
+        }
     }
 
     /// How much more the ERP has than the order.
@@ -175,9 +190,24 @@ impl Difference {
 
 impl ComparedLine {
     fn new(line_id: Option<String>, name: &str, ours: Goods, theirs: &ErpGoods) -> ComparedLine {
-        let Goods { ordered, credited, .. } = ours;
-        let ErpGoods { shipped, returned, open, .. } = *theirs;
-        ComparedLine { line_id, name: name.to_owned(), ordered, credited, shipped, returned, open }
+        let Goods {
+            ordered, credited, ..
+        } = ours;
+        let ErpGoods {
+            shipped,
+            returned,
+            open,
+            ..
+        } = *theirs;
+        ComparedLine {
+            line_id,
+            name: name.to_owned(),
+            ordered,
+            credited,
+            shipped,
+            returned,
+            open,
+        }
     }
 }
 
@@ -193,7 +223,10 @@ impl Ledger {
             differences.extend(self.compare_net_sale(sale));
         } else {
             differences.extend(self.compare_status(sale).map(Difference::of));
-            differences.extend(self.has_unsettled_return().then(|| Difference::of(DifferenceKind::UnsettledReturn)));
+            differences.extend(
+                self.has_unsettled_return()
+                    .then(|| Difference::of(DifferenceKind::UnsettledReturn)),
+            );
             if !sale.is_cancelled && !self.balance().is_refunded_in_full() {
                 differences.extend(self.shortfalls(sale));
                 differences.extend(self.excesses(sale));
@@ -202,12 +235,19 @@ impl Ledger {
             differences.extend(sale.payments.iter().filter_map(compare_payment));
         }
         let ordered = sale.lines.iter();
-        let ordered =
-            ordered.map(|(line, erp)| ComparedLine::new(line.line_id.clone(), name(line), self.goods_of(line), erp));
-        let others = sale.other_lines.iter().map(|(name, erp)| ComparedLine::new(None, name, Goods::default(), erp));
+        let ordered = ordered.map(|(line, erp)| {
+            ComparedLine::new(line.line_id.clone(), name(line), self.goods_of(line), erp)
+        });
+        let others = sale
+            .other_lines
+            .iter()
+            .map(|(name, erp)| ComparedLine::new(None, name, Goods::default(), erp));
         Comparison {
             shop_net_sale: self.balance().net_sale(),
-            erp_net_sale: sale.books.as_ref().map(|books| books.net_sale(sale.is_finished)),
+            erp_net_sale: sale
+                .books
+                .as_ref()
+                .map(|books| books.net_sale(sale.is_finished)),
             books: sale.books.clone(),
             lines: ordered.chain(others).collect(),
             payments: sale.payments.clone(),
@@ -225,15 +265,20 @@ impl Ledger {
             reversed: Decimal::ZERO,
             documents: last.documents.clone(),
         });
-        let invoiced = books.as_ref().map_or(Decimal::ZERO, |books| books.net_sale(true));
-        let is_missing = !invoiced.is_zero() || (self.state.is_in_erp() && !self.is_called_off(Decimal::ZERO));
+        let invoiced = books
+            .as_ref()
+            .map_or(Decimal::ZERO, |books| books.net_sale(true));
+        let is_missing =
+            !invoiced.is_zero() || (self.state.is_in_erp() && !self.is_called_off(Decimal::ZERO));
         Comparison {
             shop_net_sale: self.balance().net_sale(),
             erp_net_sale: Some(invoiced),
             books: books.filter(|books| !books.documents.is_empty()),
             lines: Vec::new(),
             payments: Vec::new(),
-            differences: Vec::from_iter(is_missing.then(|| Difference::of(DifferenceKind::MissingSale))),
+            differences: Vec::from_iter(
+                is_missing.then(|| Difference::of(DifferenceKind::MissingSale)),
+            ),
         }
     }
 
@@ -258,16 +303,36 @@ impl Ledger {
         for (line, erp) in &sale.lines {
             let recorded = self.goods_of(line);
             // Shipments do not list a line without an id, nor more than was ordered at the time.
-            let at_least = if line.line_id.is_some() { erp.kept() } else { erp.shipped };
-            let to_ship = Goods { shipped: recorded.shipped.max(at_least), ..recorded }.open();
-            let Some(open) = erp.open.filter(|open| *open < to_ship) else { continue };
+            let at_least = if line.line_id.is_some() {
+                erp.kept()
+            } else {
+                erp.shipped
+            };
+            let to_ship = Goods {
+                shipped: recorded.shipped.max(at_least),
+                ..recorded
+            }
+            .open();
+            let Some(open) = erp.open.filter(|open| *open < to_ship) else {
+                continue;
+            };
             let due = erp.kept() + to_ship;
-            differences.push(Difference::between(DifferenceKind::Shortfall, Some(name(line)), due, erp.kept() + open));
+            differences.push(Difference::between(
+                DifferenceKind::Shortfall,
+                Some(name(line)),
+                due,
+                erp.kept() + open,
+            ));
             lacking.push((*line, to_ship - open));
-            have_come_back &= line.line_id.is_some() && to_ship - open <= erp.returned - recorded.returned;
+            have_come_back &=
+                line.line_id.is_some() && to_ship - open <= erp.returned - recorded.returned;
         }
         // Returned pieces that no shipment lists are settled like any other return.
-        if have_come_back && self.refunds_cover(&lacking) { Vec::new() } else { differences }
+        if have_come_back && self.refunds_cover(&lacking) {
+            Vec::new()
+        } else {
+            differences
+        }
     }
 
     /// A customer may keep a refunded piece, but does not get one that has not left yet.
@@ -276,21 +341,36 @@ impl Ledger {
             return Vec::new();
         }
         let excess = |name: &str, most: Decimal, erp: &ErpGoods| {
-            (erp.in_the_end() > most)
-                .then(|| Difference::between(DifferenceKind::Excess, Some(name), most, erp.in_the_end()))
+            (erp.in_the_end() > most).then(|| {
+                Difference::between(DifferenceKind::Excess, Some(name), most, erp.in_the_end())
+            })
         };
         let ordered = sale.lines.iter().filter_map(|(line, erp)| {
             let goods = self.goods_of(line);
-            excess(name(line), goods.due().max(erp.kept().min(goods.ordered)), erp)
+            excess(
+                name(line),
+                goods.due().max(erp.kept().min(goods.ordered)),
+                erp,
+            )
         });
-        ordered.chain(sale.other_lines.iter().filter_map(|(name, erp)| excess(name, Decimal::ZERO, erp))).collect()
+        ordered
+            .chain(
+                sale.other_lines
+                    .iter()
+                    .filter_map(|(name, erp)| excess(name, Decimal::ZERO, erp)),
+            )
+            .collect()
     }
 
     fn compare_net_sale(&self, sale: &ErpSale<'_>) -> Option<Difference> {
         let books = sale.books.as_ref()?;
         let ours = self.balance().net_sale()?;
         // A shop lets staff reduce a refunded order below its refunds, and nothing of that is booked then.
-        let ours = if books.documents.is_empty() { ours.max(Decimal::ZERO) } else { ours };
+        let ours = if books.documents.is_empty() {
+            ours.max(Decimal::ZERO)
+        } else {
+            ours
+        };
         let theirs = books.net_sale(sale.is_finished);
         ((ours - theirs).abs() > books.tolerance(self.order.minor_digits()))
             .then(|| Difference::between(DifferenceKind::NetSale, None, ours, theirs))
@@ -305,9 +385,17 @@ fn compare_payment(payment: &ComparedPayment) -> Option<Difference> {
     } else {
         return None;
     };
-    Some(Difference::between(kind, Some(&payment.name), payment.shop, payment.erp))
+    Some(Difference::between(
+        kind,
+        Some(&payment.name),
+        payment.shop,
+        payment.erp,
+    ))
 }
 
 fn name(line: &OrderLine) -> &str {
-    line.name.as_deref().or(line.sku.as_deref()).unwrap_or_default()
+    line.name
+        .as_deref()
+        .or(line.sku.as_deref())
+        .unwrap_or_default()
 }

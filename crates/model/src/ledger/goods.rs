@@ -46,7 +46,9 @@ impl Goods {
     #[must_use]
     pub fn open(&self) -> Decimal {
         let taken_off = (self.credited - self.credited_returns).max(Decimal::ZERO);
-        (self.unshipped() - taken_off).max(Decimal::ZERO).min(self.missing())
+        (self.unshipped() - taken_off)
+            .max(Decimal::ZERO)
+            .min(self.missing())
     }
 
     /// What has come back, and is neither credited nor sent again.

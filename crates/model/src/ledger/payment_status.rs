@@ -32,7 +32,11 @@ impl PaymentStatus {
     /// The status of an order before any payment.
     #[must_use]
     pub fn initial(order: &Order) -> PaymentStatus {
-        if order.gross() == Some(Decimal::ZERO) { PaymentStatus::NothingToPay } else { PaymentStatus::Unpaid }
+        if order.gross() == Some(Decimal::ZERO) {
+            PaymentStatus::NothingToPay
+        } else {
+            PaymentStatus::Unpaid
+        }
     }
 }
 
@@ -65,7 +69,9 @@ impl Ledger {
     pub fn debt(&self) -> Decimal {
         let balance = self.balance();
         let has_begun = !self.paid.is_zero() || self.fulfilment != Fulfilment::Open;
-        let unpaid = balance.owed().filter(|owed| has_begun && -*owed > self.tolerance(&balance));
+        let unpaid = balance
+            .owed()
+            .filter(|owed| has_begun && -*owed > self.tolerance(&balance));
         self.refund_due().or(unpaid).unwrap_or_default()
     }
 }

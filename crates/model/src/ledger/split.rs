@@ -48,7 +48,11 @@ impl RefundEntry {
     #[must_use]
     pub fn credit(&self) -> Option<Refund> {
         let amount = self.credited();
-        (amount > Decimal::ZERO).then(|| Refund { amount, items: self.split.items.clone(), ..self.refund.clone() })
+        (amount > Decimal::ZERO).then(|| Refund {
+            amount,
+            items: self.split.items.clone(),
+            ..self.refund.clone()
+        })
     }
 
     /// The part of the credit that is not for a quantity of goods.
@@ -77,7 +81,8 @@ impl RefundEntry {
             if cut > Decimal::ZERO {
                 // A piece counts only if the credit covers all of it, give or take the shop's rounding.
                 let covered = (before - cut + Decimal::new(2, order.minor_digits())).min(before);
-                let qty = (covered / before * item.qty).trunc_with_scale(item.qty.normalize().scale());
+                let qty =
+                    (covered / before * item.qty).trunc_with_scale(item.qty.normalize().scale());
                 item.qty = if cut == before { Decimal::ZERO } else { qty };
                 item.amount = Some(before - cut);
                 excess -= cut;
@@ -89,7 +94,12 @@ impl RefundEntry {
 
     /// How many of its credited pieces of a line this amount pays for.
     fn pieces_for(&self, amount: Decimal, line_id: &str, order: &Order) -> Decimal {
-        let Some(item) = self.split.items.iter().find(|item| item.line_id == line_id && !item.qty.is_zero()) else {
+        let Some(item) = self
+            .split
+            .items
+            .iter()
+            .find(|item| item.line_id == line_id && !item.qty.is_zero())
+        else {
             return Decimal::ZERO;
         };
         let whole = value(item, order);
@@ -103,7 +113,13 @@ impl RefundEntry {
     /// Removes up to `qty` of a line from the credit. Returns that quantity and its value.
     fn remove_goods(&mut self, line_id: &str, qty: Decimal, order: &Order) -> (Decimal, Decimal) {
         let names_goods = |item: &&mut RefundedLine| item.line_id == line_id && !item.qty.is_zero();
-        let Some(item) = self.split.items.iter_mut().find(names_goods).filter(|_| qty > Decimal::ZERO) else {
+        let Some(item) = self
+            .split
+            .items
+            .iter_mut()
+            .find(names_goods)
+            .filter(|_| qty > Decimal::ZERO)
+        else {
             return (Decimal::ZERO, Decimal::ZERO);
         };
         let removed = qty.min(item.qty);
@@ -122,7 +138,9 @@ fn is_empty(item: &RefundedLine) -> bool {
 
 /// What is refunded for a line: the stated amount, or else the price of its quantity.
 fn value(item: &RefundedLine, order: &Order) -> Decimal {
-    item.amount.or_else(|| order.price_of(order.line(&item.line_id)?, item.qty)).unwrap_or_default()
+    item.amount
+        .or_else(|| order.price_of(order.line(&item.line_id)?, item.qty))
+        .unwrap_or_default()
 }
 
 impl Ledger {
@@ -132,13 +150,18 @@ impl Ledger {
         let before = self.balance();
         let after = before.with_refund(refund.amount);
         // Version 0.2 did not record which lines it lowered.
-        let is_lowered =
-            |item: &RefundedLine| self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id);
+        let is_lowered = |item: &RefundedLine| {
+            self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id)
+        };
         let mut items = refund.items.clone();
         // A line that the order has never had may come with an edit that is still to be applied.
-        items.retain(|item| self.order.line(&item.line_id).is_some() || !self.lowered_lines.contains(&item.line_id));
+        items.retain(|item| {
+            self.order.line(&item.line_id).is_some() || !self.lowered_lines.contains(&item.line_id)
+        });
         items.sort_by_key(|item| after.repaid > before.repaid && !is_lowered(item));
-        let other_goods = items.iter().filter(|item| !item.qty.is_zero() && !is_lowered(item));
+        let other_goods = items
+            .iter()
+            .filter(|item| !item.qty.is_zero() && !is_lowered(item));
         let for_other_goods: Decimal = other_goods.map(|item| value(item, &self.order)).sum();
         let repaid = (after.repaid - before.repaid).min(refund.amount - for_other_goods);
         let split = Split {
@@ -159,7 +182,9 @@ impl Ledger {
         let rounding = Decimal::new(2, previous.minor_digits());
         // Before the payment they do not, because the shop then charges the total less all refunds.
         for line in previous.items.iter().filter(|_| !self.paid.is_zero()) {
-            let Some(line_id) = &line.line_id else { continue };
+            let Some(line_id) = &line.line_id else {
+                continue;
+            };
             let now = self.order.line(line_id);
             let mut struck = line.qty - now.map_or(Decimal::ZERO, |line| line.qty);
             if struck > Decimal::ZERO || now.is_some_and(|now| now.total < line.total) {
@@ -174,12 +199,19 @@ impl Ledger {
                 let (qty, amount) = entry.remove_goods(line_id, most, previous);
                 struck -= qty;
                 excess -= qty;
-                let amount = if amount > overpaid + rounding { amount } else { amount.min(overpaid) };
+                let amount = if amount > overpaid + rounding {
+                    amount
+                } else {
+                    amount.min(overpaid)
+                };
                 overpaid = (overpaid - entry.repay(amount, previous)).max(Decimal::ZERO);
             }
         }
         for entry in &mut self.refunds {
-            entry.split.items.retain(|item| self.order.line(&item.line_id).is_some());
+            entry
+                .split
+                .items
+                .retain(|item| self.order.line(&item.line_id).is_some());
         }
     }
 
@@ -190,7 +222,10 @@ impl Ledger {
         let mut entries: Vec<&mut RefundEntry> = self.refunds.iter_mut().rev().collect();
         entries.sort_by_key(|entry| entry.credited() != overpaid);
         for entry in entries {
-            overpaid -= entry.repay(entry.credit_without_goods(&self.order).min(overpaid), &self.order);
+            overpaid -= entry.repay(
+                entry.credit_without_goods(&self.order).min(overpaid),
+                &self.order,
+            );
         }
     }
 
@@ -211,14 +246,20 @@ impl Ledger {
         let explain_the_rest = !self.was_paid_in_full && self.balance().payable() <= Some(sum);
         let mut refunds: Vec<_> = refunds.into_iter().enumerate().collect();
         refunds.sort_by_key(|(_, (_, refund))| {
-            (refund.amount != overpaid, refund.items.iter().any(|item| !item.qty.is_zero()))
+            (
+                refund.amount != overpaid,
+                refund.items.iter().any(|item| !item.qty.is_zero()),
+            )
         });
         let first = self.refunds.len();
         let mut places = Vec::new();
         for (place, (id, refund)) in refunds {
             let balance = self.balance();
             let mut entry = self.split(id, refund);
-            let unpaid = balance.payable().filter(|_| explain_the_rest).unwrap_or_default();
+            let unpaid = balance
+                .payable()
+                .filter(|_| explain_the_rest)
+                .unwrap_or_default();
             entry.split.waived = entry.split.waived.max(unpaid.min(entry.credited()));
             // The likeliest repayment is split first, but the entries stay oldest first.
             let earlier = places.iter().filter(|other| **other < place).count();

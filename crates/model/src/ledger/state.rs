@@ -72,9 +72,14 @@ impl OrderState {
     /// # Errors
     /// [`Rejection::WrongState`] if the event cannot happen in this state.
     pub fn apply(self, event: StateEvent) -> Result<OrderState, Rejection> {
-        use OrderState::{Abandoned, Accepted, CancelDeclined, Cancelled, Cancelling, Confirmed, Rejected};
+        use OrderState::{
+            Abandoned, Accepted, CancelDeclined, Cancelled, Cancelling, Confirmed, Rejected,
+        };
         use StateEvent as E;
-        #[expect(clippy::match_same_arms, reason = "a table with one row for each transition")]
+        #[expect(
+            clippy::match_same_arms,
+            reason = "a table with one row for each transition"
+        )]
         let next = match (self, event) {
             (Accepted | Rejected, E::Exported) => Confirmed,
             (Accepted | Rejected, E::Resubmitted) => Accepted,
@@ -83,8 +88,12 @@ impl OrderState {
             (Accepted | Confirmed | CancelDeclined(_) | Rejected, E::ExportAbandoned) => Abandoned,
 
             (Accepted | Confirmed | CancelDeclined(_), E::CancelRequested(by)) => Cancelling(by),
-            (Accepted | Confirmed | CancelDeclined(_) | Rejected, E::Withdrawn(by)) => Cancelled(by),
-            (Cancelling(by), E::CancelConfirmed | E::ExportRejected | E::ExportAbandoned) => Cancelled(by),
+            (Accepted | Confirmed | CancelDeclined(_) | Rejected, E::Withdrawn(by)) => {
+                Cancelled(by)
+            }
+            (Cancelling(by), E::CancelConfirmed | E::ExportRejected | E::ExportAbandoned) => {
+                Cancelled(by)
+            }
             (Cancelling(by), E::CancelDeclined) => CancelDeclined(by),
             (Cancelling(_) | CancelDeclined(_), E::CancelAbandoned) => Confirmed,
             (Accepted | Confirmed | CancelDeclined(_) | Cancelling(_), E::CancelledInErp) => {
@@ -126,8 +135,13 @@ impl OrderState {
     #[must_use]
     pub fn cancelled_by(self) -> Option<CancelledBy> {
         match self {
-            OrderState::Cancelling(by) | OrderState::CancelDeclined(by) | OrderState::Cancelled(by) => Some(by),
-            OrderState::Accepted | OrderState::Confirmed | OrderState::Rejected | OrderState::Abandoned => None,
+            OrderState::Cancelling(by)
+            | OrderState::CancelDeclined(by)
+            | OrderState::Cancelled(by) => Some(by),
+            OrderState::Accepted
+            | OrderState::Confirmed
+            | OrderState::Rejected
+            | OrderState::Abandoned => None,
         }
     }
 }

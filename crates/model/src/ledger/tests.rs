@@ -10,9 +10,16 @@ fn parse<T: Body>(text: &str) -> T {
 
 /// An order of mugs at 10 and books at 20.
 fn order(mugs: i64, books: i64) -> Order {
-    let lines = [("mug", mugs, 10), ("book", books, 20)].into_iter().filter(|(_, qty, _)| *qty > 0);
+    let lines = [("mug", mugs, 10), ("book", books, 20)]
+        .into_iter()
+        .filter(|(_, qty, _)| *qty > 0);
     let lines: Vec<String> = lines
-        .map(|(id, qty, price)| format!(r#"{{"lineId":"{id}","sku":"{id}","qty":{qty},"total":{}}}"#, qty * price))
+        .map(|(id, qty, price)| {
+            format!(
+                r#"{{"lineId":"{id}","sku":"{id}","qty":{qty},"total":{}}}"#,
+                qty * price
+            )
+        })
         .collect();
     parse(&format!(
         r#"{{"customerId":"c","currency":"EUR","pricesIncludeTax":true,"items":[{}],"totals":{{"gross":{}}}}}"#,
@@ -24,23 +31,38 @@ fn order(mugs: i64, books: i64) -> Order {
 /// Plays steps such as `pay 100, refund 10 mug 1` on an exported order of 8 mugs and a book, which
 /// costs 100. A refund's id is its amount.
 fn play(steps: &str) -> Result<Ledger, Rejection> {
-    let money = |amount: &str, rest: &str| format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}"{rest}}}"#);
+    let money = |amount: &str, rest: &str| {
+        format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}"{rest}}}"#)
+    };
     let items = |id: &str, qty: &str| format!(r#","items":[{{"lineId":"{id}","qty":{qty}}}]"#);
     let event = |step: &str| match step.split(' ').collect::<Vec<_>>()[..] {
-        ["pay", amount] => {
-            Event::Paid(String::new(), parse(&money(amount, r#","method":"card","paidAt":"2027-01-02T00:00:00Z""#)))
-        }
+        ["pay", amount] => Event::Paid(
+            String::new(),
+            parse(&money(
+                amount,
+                r#","method":"card","paidAt":"2027-01-02T00:00:00Z""#,
+            )),
+        ),
         ["refund", amount] => Event::Refunded(amount.to_owned(), parse(&money(amount, ""))),
-        ["refund", amount, "later"] => {
-            Event::Refunded(amount.to_owned(), parse(&money(amount, r#","refundedAt":"2027-01-03T00:00:00Z""#)))
+        ["refund", amount, "later"] => Event::Refunded(
+            amount.to_owned(),
+            parse(&money(amount, r#","refundedAt":"2027-01-03T00:00:00Z""#)),
+        ),
+        ["refund", amount, id, qty] => {
+            Event::Refunded(amount.to_owned(), parse(&money(amount, &items(id, qty))))
         }
-        ["refund", amount, id, qty] => Event::Refunded(amount.to_owned(), parse(&money(amount, &items(id, qty)))),
         ["delete", id] => Event::RefundDeleted(id.to_owned()),
-        ["edit", mugs, books] => Event::Amended(Box::new(order(mugs.parse().unwrap(), books.parse().unwrap()))),
-        ["ship", qty] => {
-            Event::Shipped(parse(&format!(r#"{{"orderId":"o","externalShipmentId":"s"{}}}"#, items("mug", qty))))
+        ["edit", mugs, books] => Event::Amended(Box::new(order(
+            mugs.parse().unwrap(),
+            books.parse().unwrap(),
+        ))),
+        ["ship", qty] => Event::Shipped(parse(&format!(
+            r#"{{"orderId":"o","externalShipmentId":"s"{}}}"#,
+            items("mug", qty)
+        ))),
+        ["return", qty] => {
+            Event::Returned(parse(&format!(r#"{{"latest":"r"{}}}"#, items("mug", qty))))
         }
-        ["return", qty] => Event::Returned(parse(&format!(r#"{{"latest":"r"{}}}"#, items("mug", qty)))),
         ["accept"] => Event::UnderpaymentAccepted,
         ["hold"] => Event::Held(true),
         ["cancel"] => Event::State(StateEvent::CancelledInErp),
@@ -48,7 +70,9 @@ fn play(steps: &str) -> Result<Ledger, Rejection> {
         _ => panic!("unknown step: {step}"),
     };
     let exported = Ledger::new(order(8, 1)).apply(&Event::State(StateEvent::Exported))?;
-    steps.split(", ").try_fold(exported, |ledger, step| ledger.apply(&event(step)))
+    steps
+        .split(", ")
+        .try_fold(exported, |ledger, step| ledger.apply(&event(step)))
 }
 
 #[test]
@@ -61,7 +85,10 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
         ("pay 100, refund 30, edit 5 1", [30, 0, 70, 0, 5]),
         ("pay 100, edit 5 1, refund 40", [30, 10, 60, 0, 5]),
         ("pay 100, edit 3 1, refund 50", [50, 0, 50, 0, 3]),
-        ("pay 100, edit 5 1, refund 30, edit 7 1", [30, 0, 90, -20, 7]),
+        (
+            "pay 100, edit 5 1, refund 30, edit 7 1",
+            [30, 0, 90, -20, 7],
+        ),
         ("pay 100, edit 11 1, pay 30", [0, 0, 130, 0, 11]),
         ("pay 100, edit 1 0, refund 90", [90, 0, 10, 0, 1]),
         ("pay 100, edit 7 1, refund 10 mug 1", [10, 0, 90, 0, 7]),
@@ -69,14 +96,32 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
         ("pay 100, refund 20 mug 2, edit 7 1", [10, 10, 80, 0, 6]),
         ("pay 100, refund 20 mug 2, edit 8 0", [0, 20, 60, 20, 6]),
         ("pay 100, edit 8 0, refund 20 book 1", [20, 0, 80, 0, 8]),
-        ("pay 100, edit 5 1, refund 30, refund 5, delete 30", [0, 5, 65, 30, 5]),
-        ("pay 100, refund 10 mug 1, ship 7, return 1", [0, 10, 90, 0, 0]),
-        ("pay 100, ship 7, return 1, refund 10 mug 1", [0, 10, 90, 0, 1]),
+        (
+            "pay 100, edit 5 1, refund 30, refund 5, delete 30",
+            [0, 5, 65, 30, 5],
+        ),
+        (
+            "pay 100, refund 10 mug 1, ship 7, return 1",
+            [0, 10, 90, 0, 0],
+        ),
+        (
+            "pay 100, ship 7, return 1, refund 10 mug 1",
+            [0, 10, 90, 0, 1],
+        ),
         ("pay 100, edit 8 0, refund 20 mug 2", [0, 20, 60, 20, 6]),
-        ("pay 100, edit 7 1, refund 7, refund 10 mug 1", [10, 7, 83, 0, 7]),
+        (
+            "pay 100, edit 7 1, refund 7, refund 10 mug 1",
+            [10, 7, 83, 0, 7],
+        ),
         ("cancel, pay 100", [0, 0, 0, 100, 8]),
-        ("pay 100, refund 10 mug 1, edit 9 1, edit 8 1", [0, 10, 90, 0, 7]),
-        ("pay 100, refund 20 book 1, edit 10 1, edit 10 0", [20, 0, 100, -20, 10]),
+        (
+            "pay 100, refund 10 mug 1, edit 9 1, edit 8 1",
+            [0, 10, 90, 0, 7],
+        ),
+        (
+            "pay 100, refund 20 book 1, edit 10 1, edit 10 0",
+            [20, 0, 100, -20, 10],
+        ),
         ("refund 10, pay 90", [0, 10, 90, 0, 8]),
         ("refund 10, pay 90, edit 5 1", [10, 0, 70, 20, 5]),
         ("refund 20 book 1, pay 80, edit 8 0", [20, 0, 80, 0, 8]),
@@ -87,7 +132,13 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
         let ledger = play(steps).unwrap();
         let balance = ledger.balance();
         let mugs = ledger.goods_of(&ledger.order.items[0]).open();
-        let actual = [balance.repaid, balance.credited(), balance.net_sale().unwrap(), balance.owed().unwrap(), mugs];
+        let actual = [
+            balance.repaid,
+            balance.credited(),
+            balance.net_sale().unwrap(),
+            balance.owed().unwrap(),
+            mugs,
+        ];
         assert_eq!(actual, expected.map(Decimal::from), "{steps}");
     }
 }
@@ -96,8 +147,14 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
 fn limits_follow_the_balance() {
     for (steps, rejection) in [
         ("refund 10, pay 100", Rejection::Overpayment(90.into())),
-        ("pay 100, edit 5 1, refund 30, edit 7 1, pay 21", Rejection::Overpayment(20.into())),
-        ("pay 100, edit 5 1, refund 101", Rejection::RefundTooHigh(100.into())),
+        (
+            "pay 100, edit 5 1, refund 30, edit 7 1, pay 21",
+            Rejection::Overpayment(20.into()),
+        ),
+        (
+            "pay 100, edit 5 1, refund 101",
+            Rejection::RefundTooHigh(100.into()),
+        ),
     ] {
         assert_eq!(play(steps).err(), Some(rejection), "{steps}");
     }
@@ -113,19 +170,31 @@ fn one_function_says_whether_an_order_may_ship() {
         ("pay 100, refund 100", Some(Stop::Refunded), true),
         ("pay 100, ship 1, refund 100", Some(Stop::Refunded), false),
         ("pay 100, edit 9 1, accept", None, false),
-        ("pay 100, edit 9 1, accept, edit 10 1", Some(Stop::Underpaid), false),
+        (
+            "pay 100, edit 9 1, accept, edit 10 1",
+            Some(Stop::Underpaid),
+            false,
+        ),
         ("pay 100, hold", Some(Stop::OnHold), false),
         ("cancel", Some(Stop::Cancelled), false),
     ] {
         let ledger = play(steps).unwrap();
-        assert_eq!((ledger.stop(), ledger.is_called_off(Decimal::ZERO)), (stop, is_called_off), "{steps}");
+        assert_eq!(
+            (ledger.stop(), ledger.is_called_off(Decimal::ZERO)),
+            (stop, is_called_off),
+            "{steps}"
+        );
     }
 }
 
 #[test]
 fn a_refund_or_an_edit_settles_a_return() {
-    for (step, is_settled) in [("refund 5", false), ("refund 10", true), ("refund 10 mug 1", true), ("edit 7 1", true)]
-    {
+    for (step, is_settled) in [
+        ("refund 5", false),
+        ("refund 10", true),
+        ("refund 10 mug 1", true),
+        ("edit 7 1", true),
+    ] {
         let ledger = play(&format!("pay 100, ship 8, return 1, {step}")).unwrap();
         assert_eq!(!ledger.has_unsettled_return(), is_settled, "{step}");
     }
@@ -133,16 +202,30 @@ fn a_refund_or_an_edit_settles_a_return() {
 
 #[test]
 fn a_refunded_piece_that_may_have_shipped_is_marked() {
-    for (steps, is_marked) in [("ship 7", true), ("ship 8", false), ("ship 7, return 1", false)] {
+    for (steps, is_marked) in [
+        ("ship 7", true),
+        ("ship 8", false),
+        ("ship 7, return 1", false),
+    ] {
         let ledger = play(&format!("pay 100, {steps}, refund 10 mug 1")).unwrap();
-        assert_eq!(ledger.refunds[0].split.assumed_unshipped == ["mug"], is_marked, "{steps}");
+        assert_eq!(
+            ledger.refunds[0].split.assumed_unshipped == ["mug"],
+            is_marked,
+            "{steps}"
+        );
     }
 }
 
 #[test]
 fn a_cent_of_rounding_is_not_due() {
-    assert_eq!(play("pay 100, edit 7 1, refund 9.99").unwrap().refund_due(), None);
-    assert_eq!(play("pay 100, edit 7 1, refund 9").unwrap().refund_due(), Some(Decimal::ONE));
+    assert_eq!(
+        play("pay 100, edit 7 1, refund 9.99").unwrap().refund_due(),
+        None
+    );
+    assert_eq!(
+        play("pay 100, edit 7 1, refund 9").unwrap().refund_due(),
+        Some(Decimal::ONE)
+    );
 }
 
 #[test]
@@ -154,8 +237,18 @@ fn refunds_without_a_stored_split_get_the_same_one() {
         "pay 100, refund 10 mug 1",
     ] {
         let ledger = play(steps).unwrap();
-        let mut old = Ledger { refunds: Vec::new(), was_paid_in_full: false, ..ledger.clone() };
-        old.adopt_refunds(ledger.refunds.iter().map(|entry| (entry.id.clone(), entry.refund.clone())).collect());
+        let mut old = Ledger {
+            refunds: Vec::new(),
+            was_paid_in_full: false,
+            ..ledger.clone()
+        };
+        old.adopt_refunds(
+            ledger
+                .refunds
+                .iter()
+                .map(|entry| (entry.id.clone(), entry.refund.clone()))
+                .collect(),
+        );
         assert_eq!(old.balance(), ledger.balance(), "{steps}");
     }
 }
@@ -163,26 +256,50 @@ fn refunds_without_a_stored_split_get_the_same_one() {
 #[test]
 fn an_abandoned_order_stays_abandoned() {
     use StateEvent::{Exported, Reopened, Resubmitted, Withdrawn};
-    for event in [Resubmitted, Exported, Withdrawn(CancelledBy::Shop), Reopened { is_exported: false }] {
-        assert_eq!(OrderState::Abandoned.apply(event), Err(Rejection::WrongState(OrderState::Abandoned)));
+    for event in [
+        Resubmitted,
+        Exported,
+        Withdrawn(CancelledBy::Shop),
+        Reopened { is_exported: false },
+    ] {
+        assert_eq!(
+            OrderState::Abandoned.apply(event),
+            Err(Rejection::WrongState(OrderState::Abandoned))
+        );
     }
 }
 
 /// A sale that has the book on its delivery, these mugs, and nothing invoiced of its net sale.
 fn sale(ledger: &Ledger, [shipped, returned, open, net_sale]: [i64; 4]) -> ErpSale<'_> {
-    let book = ErpGoods { open: Some(Decimal::ONE), ..ErpGoods::default() };
-    let mugs = ErpGoods { shipped: shipped.into(), returned: returned.into(), open: Some(open.into()), ..book };
+    let book = ErpGoods {
+        open: Some(Decimal::ONE),
+        ..ErpGoods::default()
+    };
+    let mugs = ErpGoods {
+        shipped: shipped.into(),
+        returned: returned.into(),
+        open: Some(open.into()),
+        ..book
+    };
     let total = net_sale.into();
     ErpSale {
         dispatch: Dispatch::Open,
         lines: ledger.order.items.iter().zip([mugs, book]).collect(),
-        books: Some(Books { total, to_invoice: total, reversed: Decimal::ZERO, documents: Vec::new() }),
+        books: Some(Books {
+            total,
+            to_invoice: total,
+            reversed: Decimal::ZERO,
+            documents: Vec::new(),
+        }),
         ..ErpSale::default()
     }
 }
 
 fn gaps(comparison: &Comparison) -> String {
-    let gaps = comparison.differences.iter().map(|difference| format!("{} {}", difference.kind, difference.gap()));
+    let gaps = comparison
+        .differences
+        .iter()
+        .map(|difference| format!("{} {}", difference.kind, difference.gap()));
     gaps.collect::<Vec<_>>().join(", ")
 }
 
@@ -198,15 +315,27 @@ fn the_comparison_reports_what_the_ledger_does_not_explain() {
         ("pay 100, ship 8, refund 10 mug 1", [8, 0, 0, 90], ""),
         ("pay 100, refund 10 mug 1", [0, 0, 8, 90], "excess 1"),
         ("pay 100, refund 10", [0, 0, 7, 90], "shortfall -1"),
-        ("pay 100, ship 8, return 1", [8, 1, 0, 100], "unsettled_return 0"),
+        (
+            "pay 100, ship 8, return 1",
+            [8, 1, 0, 100],
+            "unsettled_return 0",
+        ),
         ("pay 100, ship 8, return 1, refund 10", [8, 1, 0, 90], ""),
         ("edit 7 1, ship 7, edit 8 1", [8, 1, 0, 100], "shortfall -1"),
         ("edit 7 1, ship 7, edit 8 1, refund 10", [8, 1, 0, 90], ""),
         ("pay 100, hold", [0, 0, 8, 100], "not_stopped 0"),
-        ("pay 100, cancel", [0, 0, 8, 100], "active_sale 0, net_sale 100"),
+        (
+            "pay 100, cancel",
+            [0, 0, 8, 100],
+            "active_sale 0, net_sale 100",
+        ),
     ] {
         let ledger = play(steps).unwrap();
-        assert_eq!(gaps(&ledger.compare(&sale(&ledger, erp))), expected, "{steps}: {erp:?}");
+        assert_eq!(
+            gaps(&ledger.compare(&sale(&ledger, erp))),
+            expected,
+            "{steps}: {erp:?}"
+        );
     }
 }
 
@@ -224,7 +353,14 @@ fn rounding_and_a_missing_invoice_are_no_difference_but_a_lasting_reversal_is() 
             {{"kind":"invoice","posted":true,"total":{invoiced}}},
             {{"kind":"credit_note","posted":false,"total":{reversed}}}]}}"#
         )));
-        assert_eq!(gaps(&ledger.compare(&ErpSale { is_finished, books, ..ErpSale::default() })), expected);
+        assert_eq!(
+            gaps(&ledger.compare(&ErpSale {
+                is_finished,
+                books,
+                ..ErpSale::default()
+            })),
+            expected
+        );
     }
 }
 
@@ -236,7 +372,13 @@ fn the_invoice_that_is_to_follow_a_credit_note_is_rounded_too() {
             r#"{{"total":100,"toInvoice":{to_invoice},"reversed":0,"documents":[
             {{"kind":"credit_note","posted":false,"total":30}}]}}"#
         )));
-        assert_eq!(gaps(&ledger.compare(&ErpSale { books, ..ErpSale::default() })), expected);
+        assert_eq!(
+            gaps(&ledger.compare(&ErpSale {
+                books,
+                ..ErpSale::default()
+            })),
+            expected
+        );
     }
 }
 
@@ -244,8 +386,9 @@ fn the_invoice_that_is_to_follow_a_credit_note_is_rounded_too() {
 fn deleting_a_cancelled_sale_does_not_settle_its_invoice() {
     let ledger = play("cancel").unwrap();
     assert_eq!(gaps(&ledger.compare_without_sale(None)), "");
-    let books =
-        parse(r#"{"total":100,"toInvoice":0,"reversed":0,"documents":[{"kind":"invoice","posted":true,"total":100}]}"#);
+    let books = parse(
+        r#"{"total":100,"toInvoice":0,"reversed":0,"documents":[{"kind":"invoice","posted":true,"total":100}]}"#,
+    );
     let first = ledger.compare_without_sale(Some(&books));
     assert_eq!(gaps(&first), "missing_sale 0");
     assert_eq!(ledger.compare_without_sale(first.books.as_ref()), first);
@@ -253,6 +396,16 @@ fn deleting_a_cancelled_sale_does_not_settle_its_invoice() {
 
 #[test]
 fn a_payment_that_crosses_a_cancellation_counts_as_the_whole_price() {
-    assert_eq!(play("cancel, pay 90, reopen, edit 7 1").unwrap().payment_due(), None);
-    assert_eq!(play("cancel, pay 90, reopen, edit 7 2").unwrap().payment_due(), Some(20.into()));
+    assert_eq!(
+        play("cancel, pay 90, reopen, edit 7 1")
+            .unwrap()
+            .payment_due(),
+        None
+    );
+    assert_eq!(
+        play("cancel, pay 90, reopen, edit 7 2")
+            .unwrap()
+            .payment_due(),
+        Some(20.into())
+    );
 }

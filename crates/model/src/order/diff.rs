@@ -72,13 +72,22 @@ impl Difference {
     /// The change that takes this one back.
     #[must_use]
     pub fn reversed(&self) -> Difference {
-        Difference { old: self.new.clone(), new: self.old.clone(), ..self.clone() }
+        Difference {
+            old: self.new.clone(),
+            new: self.old.clone(),
+            ..self.clone()
+        }
     }
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Difference { field, line, old, new } = self;
+        let Difference {
+            field,
+            line,
+            old,
+            new,
+        } = self;
         let what = match field {
             Field::Quantity if new.is_empty() => return write!(f, "{line} is gone"),
             Field::Quantity if old.is_empty() => return write!(f, "{new} of {line} is new"),
@@ -104,7 +113,11 @@ impl fmt::Display for Difference {
 /// All differences in one phrase.
 #[must_use]
 pub fn describe(differences: &[Difference]) -> String {
-    differences.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    differences
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// The changes from `old` to `new`; empty if the ERP would do the same for both.
@@ -117,27 +130,52 @@ pub fn between(old: &Order, new: &Order) -> Vec<Difference> {
     for line in &old.items {
         match new.items.iter().find(|other| is_same_line(line, other)) {
             Some(other) => changes.extend(line_changes(line, other)),
-            None => changes.push(of_line(Field::Quantity, line, [quantity(line), String::new()])),
+            None => changes.push(of_line(
+                Field::Quantity,
+                line,
+                [quantity(line), String::new()],
+            )),
         }
     }
-    let added = new.items.iter().filter(|line| !old.items.iter().any(|other| is_same_line(other, line)));
-    changes.extend(added.map(|line| of_line(Field::Quantity, line, [String::new(), quantity(line)])));
+    let added = new
+        .items
+        .iter()
+        .filter(|line| !old.items.iter().any(|other| is_same_line(other, line)));
+    changes
+        .extend(added.map(|line| of_line(Field::Quantity, line, [String::new(), quantity(line)])));
 
     let mut compare = |field, counts: bool, value: fn(&Order) -> String| {
         let (old, new) = (value(old), value(new));
         if counts && (old != new || field == Field::Hold) {
-            changes.push(Difference { field, line: String::new(), old, new });
+            changes.push(Difference {
+                field,
+                line: String::new(),
+                old,
+                new,
+            });
         }
     };
-    compare(Field::Total, old.gross().is_some() && new.gross().is_some(), total);
-    compare(Field::ShippingAddress, true, |order| postal(order.shipping_address.as_ref()));
-    compare(Field::BillingAddress, true, |order| postal(order.billing_address.as_ref()));
+    compare(
+        Field::Total,
+        old.gross().is_some() && new.gross().is_some(),
+        total,
+    );
+    compare(Field::ShippingAddress, true, |order| {
+        postal(order.shipping_address.as_ref())
+    });
+    compare(Field::BillingAddress, true, |order| {
+        postal(order.billing_address.as_ref())
+    });
     compare(Field::Contact, true, contact);
     compare(Field::CompanyNumbers, true, company_numbers);
-    compare(Field::PickupPoint, true, |order| joined(order.shipping_address.iter().map(|to| &to.pickup_point_id)));
+    compare(Field::PickupPoint, true, |order| {
+        joined(order.shipping_address.iter().map(|to| &to.pickup_point_id))
+    });
     compare(Field::Note, true, |order| joined([&order.note]));
     let is_released = old.waits_for_payment() && !new.waits_for_payment();
-    compare(Field::Hold, is_released, |order| joined(order.payment.iter().map(|payment| &payment.method)));
+    compare(Field::Hold, is_released, |order| {
+        joined(order.payment.iter().map(|payment| &payment.method))
+    });
     changes
 }
 
@@ -147,20 +185,31 @@ fn is_same_line(one: &OrderLine, other: &OrderLine) -> bool {
 
 fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
     let mut changes = Vec::new();
-    let mut add = |field, value: fn(&OrderLine) -> String| changes.push(of_line(field, new, [old, new].map(value)));
+    let mut add = |field, value: fn(&OrderLine) -> String| {
+        changes.push(of_line(field, new, [old, new].map(value)))
+    };
     if old.qty != new.qty {
         add(Field::Quantity, quantity);
     } else if old.total != new.total {
-        add(Field::Price, |line| line.total.map(|total| total.normalize().to_string()).unwrap_or_default());
+        add(Field::Price, |line| {
+            line.total
+                .map(|total| total.normalize().to_string())
+                .unwrap_or_default()
+        });
     }
     // A product that has left the catalogue has no SKU any more.
     let has_other_sku = new.sku.is_some() && old.sku != new.sku;
     // A shop stores a line's name with the order, but shows the product's current SKU.
     let is_replaced = name(old) != name(new) && (has_other_sku || new.kind == LineKind::Shipping);
-    let is_other_variant = old.variant_id.is_some() && new.variant_id.is_some() && old.variant_id != new.variant_id;
+    let is_other_variant =
+        old.variant_id.is_some() && new.variant_id.is_some() && old.variant_id != new.variant_id;
     if old.kind != new.kind || is_replaced || is_other_variant {
         add(Field::Product, |line| {
-            format!("{} {}", line.kind.as_str(), joined([&line.name, &line.sku, &line.variant_id]))
+            format!(
+                "{} {}",
+                line.kind.as_str(),
+                joined([&line.name, &line.sku, &line.variant_id])
+            )
         });
     } else if has_other_sku {
         add(Field::Sku, |line| joined([&line.sku]));
@@ -175,13 +224,28 @@ fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
 /// one counts only on a line that has a blank one: it may be the size that was left open.
 #[must_use]
 pub fn has_other_options(old: &OrderLine, new: &OrderLine) -> bool {
-    let has_lost = old.attributes.iter().any(|attribute| !new.attributes.contains(attribute));
-    let (blank, chosen): (Vec<_>, Vec<_>) = new.attributes.iter().partition(|attribute| attribute.value.is_empty());
-    has_lost || (!blank.is_empty() && chosen.iter().any(|attribute| !old.attributes.contains(attribute)))
+    let has_lost = old
+        .attributes
+        .iter()
+        .any(|attribute| !new.attributes.contains(attribute));
+    let (blank, chosen): (Vec<_>, Vec<_>) = new
+        .attributes
+        .iter()
+        .partition(|attribute| attribute.value.is_empty());
+    has_lost
+        || (!blank.is_empty()
+            && chosen
+                .iter()
+                .any(|attribute| !old.attributes.contains(attribute)))
 }
 
 fn of_line(field: Field, line: &OrderLine, [old, new]: [String; 2]) -> Difference {
-    Difference { field, line: name(line), old, new }
+    Difference {
+        field,
+        line: name(line),
+        old,
+        new,
+    }
 }
 
 fn name(line: &OrderLine) -> String {
@@ -195,31 +259,76 @@ fn quantity(line: &OrderLine) -> String {
 
 fn options(line: &OrderLine) -> String {
     let option = |Attribute { name, value }: &Attribute| format!("{name}: {value}");
-    line.attributes.iter().map(option).collect::<Vec<_>>().join(", ")
+    line.attributes
+        .iter()
+        .map(option)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn total(order: &Order) -> String {
     let amount = order.gross().unwrap_or_default();
-    Currency::from_code(&order.currency).map_or_else(|| amount.to_string(), |currency| currency.format_amount(amount))
+    Currency::from_code(&order.currency).map_or_else(
+        || amount.to_string(),
+        |currency| currency.format_amount(amount),
+    )
 }
 
 fn postal(address: Option<&Address>) -> String {
-    let Some(address) = address else { return String::new() };
-    let Address { first_name, last_name, company, lines, city, postal_code, region, country, pickup_point_id: _ } =
-        address;
+    let Some(address) = address else {
+        return String::new();
+    };
+    let Address {
+        first_name,
+        last_name,
+        company,
+        lines,
+        city,
+        postal_code,
+        region,
+        country,
+        pickup_point_id: _,
+    } = address;
     let street = (!lines.is_empty()).then(|| lines.join(", "));
-    joined([company, first_name, last_name, &street, postal_code, city, region, country])
+    joined([
+        company,
+        first_name,
+        last_name,
+        &street,
+        postal_code,
+        city,
+        region,
+        country,
+    ])
 }
 
 fn contact(order: &Order) -> String {
-    joined(order.customer.iter().flat_map(|who| [&who.first_name, &who.last_name, &who.email, &who.phone]))
+    joined(
+        order
+            .customer
+            .iter()
+            .flat_map(|who| [&who.first_name, &who.last_name, &who.email, &who.phone]),
+    )
 }
 
 fn company_numbers(order: &Order) -> String {
-    let business = order.customer.iter().filter_map(|customer| customer.business.as_ref());
-    joined(business.flat_map(|business| [&business.registration_number, &business.tax_number, &business.vat_number]))
+    let business = order
+        .customer
+        .iter()
+        .filter_map(|customer| customer.business.as_ref());
+    joined(business.flat_map(|business| {
+        [
+            &business.registration_number,
+            &business.tax_number,
+            &business.vat_number,
+        ]
+    }))
 }
 
 fn joined<'a>(parts: impl IntoIterator<Item = &'a Option<String>>) -> String {
-    parts.into_iter().filter_map(Option::as_deref).collect::<Vec<_>>().join(", ")
+    parts
+        .into_iter()
+        .filter_map(Option::as_deref)
+        .collect::<Vec<_>>()
+        .join(", ")
 }

@@ -16,7 +16,10 @@ const MAX_DISCOUNTED: usize = 20_000;
 
 /// Adds the violations of all rules.
 pub(super) fn check(body: &Json, violations: &mut Violations) {
-    let lines = body.get("items").and_then(Json::as_array).unwrap_or_default();
+    let lines = body
+        .get("items")
+        .and_then(Json::as_array)
+        .unwrap_or_default();
     let ids = LineIds::read(lines);
     names_its_customer(body, violations);
     products_have_a_name(lines, violations);
@@ -36,7 +39,10 @@ struct LineIds<'a> {
 
 impl<'a> LineIds<'a> {
     fn read(lines: &'a [Json]) -> LineIds<'a> {
-        let mut ids = LineIds { first: HashMap::new(), repeated: Vec::new() };
+        let mut ids = LineIds {
+            first: HashMap::new(),
+            repeated: Vec::new(),
+        };
         for (index, line) in lines.iter().enumerate() {
             if let Some(id) = line.text("lineId") {
                 if ids.first.contains_key(id) {
@@ -57,21 +63,33 @@ impl<'a> LineIds<'a> {
 /// The line's kind, or `None` if the line or its kind is invalid.
 fn kind_of(line: &Json) -> Option<LineKind> {
     line.as_object()?;
-    line.get("kind").map_or(Some(LineKind::Product), valid::<LineKind>)
+    line.get("kind")
+        .map_or(Some(LineKind::Product), valid::<LineKind>)
 }
 
 fn names_its_customer(body: &Json, violations: &mut Violations) {
     let is_object = body.as_object().is_some();
     if is_object && body.get("customerId").is_none() && body.get("customer").is_none() {
-        violations.add("/customerId", code::REQUIRED, "Either `customerId` or `customer` is required.");
+        violations.add(
+            "/customerId",
+            code::REQUIRED,
+            "Either `customerId` or `customer` is required.",
+        );
     }
 }
 
 fn products_have_a_name(lines: &[Json], violations: &mut Violations) {
     for (index, line) in lines.iter().enumerate() {
-        let named = line.get("sku").is_some() || line.get("name").is_some_and(|name| name.as_text() != Some(""));
+        let named = line.get("sku").is_some()
+            || line
+                .get("name")
+                .is_some_and(|name| name.as_text() != Some(""));
         if kind_of(line) == Some(LineKind::Product) && !named {
-            violations.add(format!("/items/{index}/sku"), code::REQUIRED, "A product line needs `sku` or `name`.");
+            violations.add(
+                format!("/items/{index}/sku"),
+                code::REQUIRED,
+                "A product line needs `sku` or `name`.",
+            );
         }
     }
 }
@@ -88,7 +106,10 @@ fn line_ids_are_unique(ids: &LineIds, violations: &mut Violations) {
 
 fn parents_exist(lines: &[Json], ids: &LineIds, violations: &mut Violations) {
     for (index, line) in lines.iter().enumerate() {
-        if line.text("parentLineId").is_some_and(|parent| !ids.contains(parent)) {
+        if line
+            .text("parentLineId")
+            .is_some_and(|parent| !ids.contains(parent))
+        {
             violations.add(
                 format!("/items/{index}/parentLineId"),
                 code::UNKNOWN_LINE,
@@ -121,22 +142,36 @@ fn no_line_is_its_own_parent(lines: &[Json], ids: &LineIds, violations: &mut Vio
 }
 
 fn only_reductions_are_negative(lines: &[Json], violations: &mut Violations) {
-    let reductions = LineKind::ALL.iter().filter(|kind| kind.may_be_negative()).map(|kind| kind.as_str());
+    let reductions = LineKind::ALL
+        .iter()
+        .filter(|kind| kind.may_be_negative())
+        .map(|kind| kind.as_str());
     let reductions: Vec<&str> = reductions.collect();
     for (index, line) in lines.iter().enumerate() {
         if kind_of(line).is_none_or(LineKind::may_be_negative) {
             continue;
         }
-        let taxes = line.get("taxes").and_then(Json::as_array).unwrap_or_default();
-        let tax_amounts =
-            taxes.iter().enumerate().map(|(tax, value)| (format!("taxes/{tax}/amount"), value.get("amount")));
+        let taxes = line
+            .get("taxes")
+            .and_then(Json::as_array)
+            .unwrap_or_default();
+        let tax_amounts = taxes
+            .iter()
+            .enumerate()
+            .map(|(tax, value)| (format!("taxes/{tax}/amount"), value.get("amount")));
         let prices = ["unitPrice", "total"].map(|name| (name.to_owned(), line.get(name)));
         for (place, value) in prices.into_iter().chain(tax_amounts) {
-            if value.and_then(valid::<Amount>).is_some_and(|amount| amount.is_sign_negative()) {
+            if value
+                .and_then(valid::<Amount>)
+                .is_some_and(|amount| amount.is_sign_negative())
+            {
                 violations.add(
                     format!("/items/{index}/{place}"),
                     code::TOO_SMALL,
-                    format!("This must not be negative; only lines of kind {} may be negative.", reductions.join(", ")),
+                    format!(
+                        "This must not be negative; only lines of kind {} may be negative.",
+                        reductions.join(", ")
+                    ),
                 );
             }
         }
@@ -144,15 +179,26 @@ fn only_reductions_are_negative(lines: &[Json], violations: &mut Violations) {
 }
 
 fn discounts_name_lines(body: &Json, ids: &LineIds, violations: &mut Violations) {
-    let discounts = body.get("discounts").and_then(Json::as_array).unwrap_or_default();
-    let named: usize =
-        discounts.iter().filter_map(|discount| discount.get("appliesTo")?.as_array()).map(<[_]>::len).sum();
+    let discounts = body
+        .get("discounts")
+        .and_then(Json::as_array)
+        .unwrap_or_default();
+    let named: usize = discounts
+        .iter()
+        .filter_map(|discount| discount.get("appliesTo")?.as_array())
+        .map(<[_]>::len)
+        .sum();
     if named > MAX_DISCOUNTED {
-        let advice = format!("The discounts name more than {MAX_DISCOUNTED} lines together; leave `appliesTo` out.");
+        let advice = format!(
+            "The discounts name more than {MAX_DISCOUNTED} lines together; leave `appliesTo` out."
+        );
         violations.add("/discounts", code::TOO_LONG, advice);
     }
     for (index, discount) in discounts.iter().enumerate() {
-        let applies_to = discount.get("appliesTo").and_then(Json::as_array).unwrap_or_default();
+        let applies_to = discount
+            .get("appliesTo")
+            .and_then(Json::as_array)
+            .unwrap_or_default();
         for (place, id) in applies_to.iter().enumerate() {
             if id.as_text().is_some_and(|id| !ids.contains(id)) {
                 violations.add(

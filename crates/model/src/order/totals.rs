@@ -19,10 +19,18 @@ pub(super) fn check(body: &Json, lines: &[Json], violations: &mut Violations) {
         return;
     };
     digits_fit_the_currency(totals, currency, violations);
-    let Some(lines_total) = sum(lines.iter().map(|line| line.get("total").and_then(valid::<Amount>))) else {
+    let Some(lines_total) = sum(lines
+        .iter()
+        .map(|line| line.get("total").and_then(valid::<Amount>)))
+    else {
         return;
     };
-    let check = Check { totals, tolerance: currency.tolerance(lines.len()), currency, violations };
+    let check = Check {
+        totals,
+        tolerance: currency.tolerance(lines.len()),
+        currency,
+        violations,
+    };
     if body.get("pricesIncludeTax").and_then(Json::as_bool) == Some(true) {
         check.with_tax_included(lines_total);
     } else {
@@ -41,7 +49,11 @@ fn digits_fit_the_currency(totals: &Json, currency: Currency, violations: &mut V
 /// The tax of all lines. A line without `taxes` has none; a tax without an amount makes the sum
 /// unknown.
 fn tax_of(lines: &[Json]) -> Option<Decimal> {
-    let taxes = lines.iter().flat_map(|line| line.get("taxes").and_then(Json::as_array).unwrap_or_default());
+    let taxes = lines.iter().flat_map(|line| {
+        line.get("taxes")
+            .and_then(Json::as_array)
+            .unwrap_or_default()
+    });
     sum(taxes.map(|tax| tax.get("amount").and_then(valid::<Amount>)))
 }
 
@@ -55,7 +67,11 @@ struct Check<'a> {
 impl Check<'_> {
     fn with_tax_included(mut self, lines_total: Decimal) {
         let expected = sum([Some(lines_total), self.rounding()]);
-        self.agree("gross", expected, "the sum of the lines' `total` and `rounding`");
+        self.agree(
+            "gross",
+            expected,
+            "the sum of the lines' `total` and `rounding`",
+        );
     }
 
     fn with_tax_on_top(mut self, lines_total: Decimal, lines_tax: Option<Decimal>) {
@@ -71,7 +87,9 @@ impl Check<'_> {
 
     /// An absent rounding is none; an invalid one is unknown.
     fn rounding(&self) -> Option<Decimal> {
-        self.totals.get("rounding").map_or(Some(Decimal::ZERO), valid::<Amount>)
+        self.totals
+            .get("rounding")
+            .map_or(Some(Decimal::ZERO), valid::<Amount>)
     }
 
     fn agree(&mut self, name: &str, expected: Option<Decimal>, what: &str) {

@@ -25,12 +25,21 @@ impl Api {
     /// Odoo's version. Fails if the connector cannot work with it.
     pub(crate) async fn version(&self) -> Result<Version, Failure> {
         let key = VERSION_PATH.join("/");
-        let version = if let Some(version) = self.cache().get(&key).as_ref().and_then(Version::read) {
+        let version = if let Some(version) = self.cache().get(&key).as_ref().and_then(Version::read)
+        {
             version
         } else {
             let request = Request::new("POST", self.url(&VERSION_PATH)?);
-            let (response, body) = self.post(request, &json!({})).await.map_err(nothing_changed)?;
-            let unknown = || Failure::NotDelivered(format!("the ERP returned {} and no version", response.status));
+            let (response, body) = self
+                .post(request, &json!({}))
+                .await
+                .map_err(nothing_changed)?;
+            let unknown = || {
+                Failure::NotDelivered(format!(
+                    "the ERP returned {} and no version",
+                    response.status
+                ))
+            };
             let version = Version::read(&body).ok_or_else(unknown)?;
             self.cache().put(key, body);
             version
@@ -41,12 +50,17 @@ impl Api {
 
     /// `None` if calls go to the JSON-2 API, as they must without `--login`.
     pub(super) async fn login(&self) -> Result<Option<Arc<Login>>, Failure> {
-        let Some(name) = &self.login_name else { return Ok(None) };
+        let Some(name) = &self.login_name else {
+            return Ok(None);
+        };
         let version = self.version().await?;
         if version.has_json2() {
             return Ok(None);
         }
-        let known = self.stored_login().clone().filter(|login| login.dialect.version == version);
+        let known = self
+            .stored_login()
+            .clone()
+            .filter(|login| login.dialect.version == version);
         if known.is_some() {
             return Ok(known);
         }
@@ -56,28 +70,51 @@ impl Api {
     }
 
     /// This version's names for fields of Odoo 19, without those that it can do without.
-    pub(crate) async fn own_names<'a>(&self, model: &str, fields: Vec<&'a str>) -> Result<Vec<&'a str>, Failure> {
-        let Some(login) = self.login().await? else { return Ok(fields) };
-        Ok(fields.into_iter().filter_map(|field| login.dialect.field(model, field)?.split('.').next()).collect())
+    pub(crate) async fn own_names<'a>(
+        &self,
+        model: &str,
+        fields: Vec<&'a str>,
+    ) -> Result<Vec<&'a str>, Failure> {
+        let Some(login) = self.login().await? else {
+            return Ok(fields);
+        };
+        Ok(fields
+            .into_iter()
+            .filter_map(|field| login.dialect.field(model, field)?.split('.').next())
+            .collect())
     }
 
     fn stored_login(&self) -> MutexGuard<'_, Option<Arc<Login>>> {
-        self.shared.login.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared
+            .login
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn log_in(&self, name: &str, version: Version) -> Result<Login, Failure> {
         let call = json!({"service": "common", "method": "authenticate", "args": [self.database, name, self.key, {}]});
-        let user = self.rpc("res.users", "authenticate", call).await?.0.done("the API user")?;
+        let user = self
+            .rpc("res.users", "authenticate", call)
+            .await?
+            .0
+            .done("the API user")?;
         let Some(user_id) = value::id(&user, &[]) else {
             return Err(Failure::Unauthorized(format!(
                 "the ERP rejected the API key in {} for --login {name}; it has expired, or is another user's",
                 self.key_name
             )));
         };
-        let mut login = Login { user_id, dialect: Dialect::new(version) };
+        let mut login = Login {
+            user_id,
+            dialect: Dialect::new(version),
+        };
         for (model, fields) in Dialect::probes() {
             let query = json!({"allfields": fields, "attributes": ["type"]});
-            let present = self.execute(&login, model, "fields_get", query).await?.0.done(model)?;
+            let present = self
+                .execute(&login, model, "fields_get", query)
+                .await?
+                .0
+                .done(model)?;
             login.dialect.learn(model, &present);
         }
         Ok(login)
@@ -92,12 +129,22 @@ impl Api {
         arguments: Value,
     ) -> Result<Dated, Failure> {
         let (name, positional, named) = login.dialect.call(model, method, arguments);
-        let args = json!([self.database, login.user_id, self.key, model, name, positional, named]);
+        let args = json!([
+            self.database,
+            login.user_id,
+            self.key,
+            model,
+            name,
+            positional,
+            named
+        ]);
         let call = json!({"service": "object", "method": "execute_kw", "args": args});
         let mut result = self.rpc(model, method, call).await;
         match &mut result {
             // `fields_get` is asked in the names of this version, and responds in them.
-            Ok((Reply::Done(returned), _)) if method != "fields_get" => login.dialect.result(model, returned),
+            Ok((Reply::Done(returned), _)) if method != "fields_get" => {
+                login.dialect.result(model, returned)
+            }
             // A database that was set up again has other user ids.
             Err(Failure::Unauthorized(_)) => *self.stored_login() = None,
             _ => {}
@@ -111,7 +158,11 @@ impl Api {
         url.set_query(Some(&format!("{model}/{method}")));
         let envelope = json!({"jsonrpc": "2.0", "id": 1, "method": "call", "params": call});
         let (response, body) = self.post(Request::new("POST", url), &envelope).await?;
-        let (status, body) = if response.status == 200 { as_json2(&body)? } else { (response.status, body) };
+        let (status, body) = if response.status == 200 {
+            as_json2(&body)?
+        } else {
+            (response.status, body)
+        };
         Ok((self.classify(status, body, model, method)?, response.date()))
     }
 }
@@ -126,12 +177,18 @@ fn as_json2(envelope: &Json) -> Result<(u16, Json), Failure> {
         return Ok((200, envelope.get("result").cloned().unwrap_or(Json::Null)));
     };
     let error = error.get("data").unwrap_or(error);
-    let status = match error.text("name").and_then(|name| name.strip_prefix("odoo.exceptions.")) {
+    let status = match error
+        .text("name")
+        .and_then(|name| name.strip_prefix("odoo.exceptions."))
+    {
         Some("AccessDenied") => 401,
         Some("AccessError") => 403,
         Some("MissingError") => 404,
         Some("UserError") if is_missing_model(error) => {
-            return Ok((404, Json::object([("name", "werkzeug.exceptions.NotFound".into())])));
+            return Ok((
+                404,
+                Json::object([("name", "werkzeug.exceptions.NotFound".into())]),
+            ));
         }
         Some("UserError" | "ValidationError") => 422,
         _ => 500,
@@ -143,5 +200,8 @@ fn as_json2(envelope: &Json) -> Result<(u16, Json), Failure> {
 /// traceback differs: the dispatcher raises it.
 fn is_missing_model(error: &Json) -> bool {
     let traceback = error.text("debug").unwrap_or_default();
-    traceback.lines().rfind(|line| line.starts_with("  File ")).is_some_and(|frame| frame.ends_with(" in execute_cr"))
+    traceback
+        .lines()
+        .rfind(|line| line.starts_with("  File "))
+        .is_some_and(|frame| frame.ends_with(" in execute_cr"))
 }

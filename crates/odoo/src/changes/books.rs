@@ -28,7 +28,10 @@ impl Session<'_> {
     /// The documents of these sales, oldest first. Sales users may read them.
     pub(super) async fn documents_of(&self, sales: &[&Json]) -> Result<Vec<Booked>, Failure> {
         let names: Vec<&str> = sales.iter().filter_map(|sale| sale.text("name")).collect();
-        let linked: Vec<i64> = sales.iter().flat_map(|sale| id_list(sale, "invoice_ids")).collect();
+        let linked: Vec<i64> = sales
+            .iter()
+            .flat_map(|sale| id_list(sale, "invoice_ids"))
+            .collect();
         let domain = json!([
             ["move_type", "in", CUSTOMER_DOCUMENTS],
             ["state", "!=", "cancel"],
@@ -49,7 +52,10 @@ impl Session<'_> {
         let external_ids = self.names_of(DOCUMENT, &ids(&found)).await?;
         let booked = |record: Json| {
             let name = id(&record, &["id"]).and_then(|id| external_ids.text(&id.to_string()));
-            Booked { is_ours: name.is_some_and(|name| ExternalId::is_of_tenant(name, self.tenant)), record }
+            Booked {
+                is_ours: name.is_some_and(|name| ExternalId::is_of_tenant(name, self.tenant)),
+                record,
+            }
         };
         Ok(found.into_iter().map(booked).collect())
     }
@@ -57,7 +63,8 @@ impl Session<'_> {
 
 /// The names of the sales that a document was made for.
 pub(super) fn origins(document: &Json) -> impl Iterator<Item = &str> {
-    let origin = text(document, &["invoice_origin"]).or(text(document, &["reversed_entry_id", "invoice_origin"]));
+    let origin = text(document, &["invoice_origin"])
+        .or(text(document, &["reversed_entry_id", "invoice_origin"]));
     origin.into_iter().flat_map(|names| names.split(", "))
 }
 
@@ -78,23 +85,43 @@ impl<'a> Share<'a> {
         let sale_id = id(sale, &["id"])?;
         let all: Vec<&Json> = records(record, "invoice_line_ids").iter().collect();
         let sale_of = |row: &Json| id(records(row, "sale_line_ids").first()?, &["order_id"]);
-        if all.iter().all(|row| sale_of(row).is_none()) && origins(record).min()? != sale.text("name")? {
+        if all.iter().all(|row| sale_of(row).is_none())
+            && origins(record).min()? != sale.text("name")?
+        {
             return None;
         }
         let (rows, total) = share(record, &all, sale_id, sale_of)?;
         let is_invoice = record.text("move_type") == Some("out_invoice");
-        let kind = if is_invoice { DocumentKind::Invoice } else { DocumentKind::CreditNote };
-        let is_reversal = !is_invoice && !is_ours && record.text("ref") != sale.text("client_order_ref");
-        Some(Share { record, kind, rows, total, is_reversal })
+        let kind = if is_invoice {
+            DocumentKind::Invoice
+        } else {
+            DocumentKind::CreditNote
+        };
+        let is_reversal =
+            !is_invoice && !is_ours && record.text("ref") != sale.text("client_order_ref");
+        Some(Share {
+            record,
+            kind,
+            rows,
+            total,
+            is_reversal,
+        })
     }
 
     fn signed(&self, figure: Decimal) -> Decimal {
-        if self.kind == DocumentKind::Invoice { figure } else { -figure }
+        if self.kind == DocumentKind::Invoice {
+            figure
+        } else {
+            -figure
+        }
     }
 
     /// The rows that are linked to such a line of the sale.
     fn rows_for(&self, is_meant: impl Fn(&Json) -> bool) -> impl Iterator<Item = &'a Json> {
-        self.rows.iter().copied().filter(move |row| records(row, "sale_line_ids").iter().any(&is_meant))
+        self.rows
+            .iter()
+            .copied()
+            .filter(move |row| records(row, "sale_line_ids").iter().any(&is_meant))
     }
 
     fn rows_of(&self, line: &Json) -> impl Iterator<Item = &'a Json> {
@@ -115,8 +142,19 @@ pub(super) struct Invoicing<'a> {
 }
 
 impl<'a> Invoicing<'a> {
-    pub(super) fn of(sale: &'a Json, transfers: &'a Transfers<'a>, documents: &'a [Booked]) -> Invoicing<'a> {
-        Invoicing { sale, transfers, shares: documents.iter().filter_map(|one| Share::of(one, sale)).collect() }
+    pub(super) fn of(
+        sale: &'a Json,
+        transfers: &'a Transfers<'a>,
+        documents: &'a [Booked],
+    ) -> Invoicing<'a> {
+        Invoicing {
+            sale,
+            transfers,
+            shares: documents
+                .iter()
+                .filter_map(|one| Share::of(one, sale))
+                .collect(),
+        }
     }
 
     pub(super) fn books(&self) -> Books {
@@ -129,8 +167,16 @@ impl<'a> Invoicing<'a> {
         let is_cancelled = state(self.sale) == "cancel";
         Books {
             total: figure(self.sale, "amount_total"),
-            to_invoice: if is_cancelled { Decimal::ZERO } else { self.uninvoiced() },
-            reversed: if is_cancelled { Decimal::ZERO } else { self.value(|line| self.reversed(line)) },
+            to_invoice: if is_cancelled {
+                Decimal::ZERO
+            } else {
+                self.uninvoiced()
+            },
+            reversed: if is_cancelled {
+                Decimal::ZERO
+            } else {
+                self.value(|line| self.reversed(line))
+            },
             documents: self.shares.iter().map(document).collect(),
         }
     }
@@ -142,46 +188,80 @@ impl<'a> Invoicing<'a> {
         }
         self.value(|line| {
             let waits = self.transfers.is_held() && is_invoiced_on_delivery(line);
-            if waits { self.transfers.billable(line) - figure(line, "qty_delivered") } else { Decimal::ZERO }
+            if waits {
+                self.transfers.billable(line) - figure(line, "qty_delivered")
+            } else {
+                Decimal::ZERO
+            }
         })
     }
 
     /// The customer of the newest invoice, or else the one who is going to get it.
     pub(super) fn customer(&self) -> Option<i64> {
-        let invoiced = self.invoices().last().and_then(|invoice| id(invoice.record, &["commercial_partner_id"]));
-        invoiced.or(id(self.sale, &["partner_invoice_id", "commercial_partner_id"]))
+        let invoiced = self
+            .invoices()
+            .last()
+            .and_then(|invoice| id(invoice.record, &["commercial_partner_id"]));
+        invoiced.or(id(
+            self.sale,
+            &["partner_invoice_id", "commercial_partner_id"],
+        ))
     }
 
     fn invoices(&self) -> impl Iterator<Item = &Share<'a>> {
-        self.shares.iter().filter(|share| share.kind == DocumentKind::Invoice)
+        self.shares
+            .iter()
+            .filter(|share| share.kind == DocumentKind::Invoice)
     }
 
     fn lines(&self) -> impl Iterator<Item = &'a Json> {
-        records(self.sale, "order_line").iter().filter(|line| !is_down_payment(line))
+        records(self.sale, "order_line")
+            .iter()
+            .filter(|line| !is_down_payment(line))
     }
 
     fn uninvoiced(&self) -> Decimal {
-        let advanced = self.shares.iter().map(|share| share.signed(sum(share.rows_for(is_down_payment))));
+        let advanced = self
+            .shares
+            .iter()
+            .map(|share| share.signed(sum(share.rows_for(is_down_payment))));
         let rest = self.value(|line| self.pending(line)) - advanced.sum::<Decimal>();
-        if self.lines().all(|line| self.pending(line) == self.reversed(line)) {
+        if self
+            .lines()
+            .all(|line| self.pending(line) == self.reversed(line))
+        {
             return rest;
         }
         // Odoo may round the tax once, and a total is then not the sum of its lines.
         let rounding = figure(self.sale, "amount_total") - sum(self.lines());
-        let invoiced = self.invoices().map(|invoice| invoice.total - sum(invoice.rows.iter().copied()));
+        let invoiced = self
+            .invoices()
+            .map(|invoice| invoice.total - sum(invoice.rows.iter().copied()));
         rest + rounding - invoiced.sum::<Decimal>()
     }
 
     /// The quantity of a line that is still to be invoiced.
     fn pending(&self, line: &Json) -> Decimal {
-        self.transfers.billable(line) - self.shares.iter().map(|share| share.qty_of(line)).sum::<Decimal>()
+        self.transfers.billable(line)
+            - self
+                .shares
+                .iter()
+                .map(|share| share.qty_of(line))
+                .sum::<Decimal>()
     }
 
     /// The part of that which staff have reversed, and not invoiced again.
     fn reversed(&self, line: &Json) -> Decimal {
-        let counted = self.shares.iter().filter(|share| share.is_reversal || share.kind == DocumentKind::Invoice);
+        let counted = self
+            .shares
+            .iter()
+            .filter(|share| share.is_reversal || share.kind == DocumentKind::Invoice);
         let reversed = counted.fold(Decimal::ZERO, |reversed, share| {
-            let qty = if share.is_reversal { share.qty_of(line) } else { share.qty_of(line).max(Decimal::ZERO) };
+            let qty = if share.is_reversal {
+                share.qty_of(line)
+            } else {
+                share.qty_of(line).max(Decimal::ZERO)
+            };
             (reversed - qty).max(Decimal::ZERO)
         });
         reversed.min(self.pending(line)).max(Decimal::ZERO)
@@ -189,9 +269,13 @@ impl<'a> Invoicing<'a> {
 
     /// What so much of each line costs, including tax.
     fn value(&self, qty: impl Fn(&Json) -> Decimal) -> Decimal {
-        let digits = id(self.sale, &["currency_id", "decimal_places"]).and_then(|digits| digits.try_into().ok());
+        let digits = id(self.sale, &["currency_id", "decimal_places"])
+            .and_then(|digits| digits.try_into().ok());
         let values = self.lines().map(|line| self.price_of(line, qty(line)));
-        values.sum::<Decimal>().round_dp(digits.unwrap_or(2)).normalize()
+        values
+            .sum::<Decimal>()
+            .round_dp(digits.unwrap_or(2))
+            .normalize()
     }
 
     /// Only a total has the tax, and the line's own is zero once all its goods are refunded. Of the
@@ -199,8 +283,12 @@ impl<'a> Invoicing<'a> {
     fn price_of(&self, line: &Json, qty: Decimal) -> Decimal {
         let price = Price::of(line);
         let rows = self.shares.iter().flat_map(|share| share.rows_of(line));
-        let rows = rows.filter(|row| Price::of(row).taxes == price.taxes).map(|row| (row, "quantity"));
-        let largest = rows.chain([(line, "product_uom_qty")]).max_by_key(|(row, _)| figure(row, "price_total").abs());
+        let rows = rows
+            .filter(|row| Price::of(row).taxes == price.taxes)
+            .map(|row| (row, "quantity"));
+        let largest = rows
+            .chain([(line, "product_uom_qty")])
+            .max_by_key(|(row, _)| figure(row, "price_total").abs());
         let with_tax = largest.and_then(|(row, field)| {
             figure(row, "price_total").checked_div(figure(row, field) * Price::of(row).discounted())
         });

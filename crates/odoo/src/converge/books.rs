@@ -34,8 +34,15 @@ const FIELDS: &[&str] = &[
     "ref",
 ];
 
-const ROW_FIELDS: &[&str] =
-    &["move_id", "sale_line_ids", "quantity", "price_unit", "discount", "tax_ids", "price_total"];
+const ROW_FIELDS: &[&str] = &[
+    "move_id",
+    "sale_line_ids",
+    "quantity",
+    "price_unit",
+    "discount",
+    "tax_ids",
+    "price_total",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -101,11 +108,17 @@ impl Document {
 
     /// 1 if it charges the customer, and -1 if it credits.
     pub(super) fn sign(&self) -> Decimal {
-        if matches!(self.kind, Kind::Invoice | Kind::Reversal) { Decimal::ONE } else { Decimal::NEGATIVE_ONE }
+        if matches!(self.kind, Kind::Invoice | Kind::Reversal) {
+            Decimal::ONE
+        } else {
+            Decimal::NEGATIVE_ONE
+        }
     }
 
     pub(super) fn rows_of(&self, sale_line: i64) -> impl Iterator<Item = &DocumentRow> {
-        self.rows.iter().filter(move |row| row.sale_lines.contains(&sale_line))
+        self.rows
+            .iter()
+            .filter(move |row| row.sale_lines.contains(&sale_line))
     }
 
     pub(super) fn qty_of(&self, sale_line: i64) -> Decimal {
@@ -123,7 +136,8 @@ impl Books {
     }
 
     pub(super) fn invoices(&self) -> impl Iterator<Item = &Document> {
-        self.counted().filter(|document| document.kind == Kind::Invoice)
+        self.counted()
+            .filter(|document| document.kind == Kind::Invoice)
     }
 
     pub(super) fn note_of(&self, entry: &RefundEntry) -> Option<&Document> {
@@ -132,20 +146,29 @@ impl Books {
 
     /// The rows for a line in the credit notes of staff.
     pub(super) fn manual_rows(&self, sale_line: i64) -> impl Iterator<Item = &DocumentRow> {
-        self.counted().filter(|note| note.kind == Kind::Manual).flat_map(move |note| note.rows_of(sale_line))
+        self.counted()
+            .filter(|note| note.kind == Kind::Manual)
+            .flat_map(move |note| note.rows_of(sale_line))
     }
 
     /// The quantity that staff have credited of a line at its invoiced price. A row with another
     /// price is goodwill, for which they have edited a copy of the invoice.
     pub(super) fn credited_by_staff(&self, sale_line: i64) -> Decimal {
-        let invoiced = || self.invoices().flat_map(|invoice| invoice.rows_of(sale_line));
-        let rows = self.manual_rows(sale_line).filter(|row| invoiced().any(|charged| charged.price == row.price));
+        let invoiced = || {
+            self.invoices()
+                .flat_map(|invoice| invoice.rows_of(sale_line))
+        };
+        let rows = self
+            .manual_rows(sale_line)
+            .filter(|row| invoiced().any(|charged| charged.price == row.price));
         rows.map(|row| row.qty).sum::<Decimal>().max(Decimal::ZERO)
     }
 
     /// The quantity of a line that Odoo counts as invoiced.
     pub(super) fn invoiced(&self, sale_line: i64) -> Decimal {
-        self.counted().map(|document| document.sign() * document.qty_of(sale_line)).sum()
+        self.counted()
+            .map(|document| document.sign() * document.qty_of(sale_line))
+            .sum()
     }
 }
 
@@ -154,11 +177,22 @@ impl Session<'_> {
     /// names its figures, so that the replacement is made once as well.
     pub(super) fn credit_note_id(&self, entry: &RefundEntry) -> ExternalId {
         let refund_id = entry.id.as_deref().unwrap_or_default();
-        let pieces = |items: &[RefundedLine]| items.iter().map(|item| item.qty).sum::<Decimal>().normalize();
-        if entry.split.repaid.is_zero() && pieces(&entry.split.items) == pieces(&entry.refund.items) {
+        let pieces = |items: &[RefundedLine]| {
+            items
+                .iter()
+                .map(|item| item.qty)
+                .sum::<Decimal>()
+                .normalize()
+        };
+        if entry.split.repaid.is_zero() && pieces(&entry.split.items) == pieces(&entry.refund.items)
+        {
             return ExternalId::of(&[self.tenant, "refund", refund_id]);
         }
-        let figures = format!("{} {}", entry.credited().normalize(), pieces(&entry.split.items));
+        let figures = format!(
+            "{} {}",
+            entry.credited().normalize(),
+            pieces(&entry.split.items)
+        );
         ExternalId::of(&[self.tenant, "refund", refund_id, &figures])
     }
 
@@ -177,7 +211,10 @@ impl Session<'_> {
             return Ok(Books::default());
         }
         let names = self.names_of(DOCUMENT, &ids(&records)).await?;
-        let domain = json!([["move_id", "in", ids(&records)], ["display_type", "=", "product"]]);
+        let domain = json!([
+            ["move_id", "in", ids(&records)],
+            ["display_type", "=", "product"]
+        ]);
         let rows = self.api.search(JOURNAL_ITEM, domain, ROW_FIELDS).await?;
         let sales = self.sales_of_lines(sale, &rows).await?;
         let sale_of = |row: &Json| sales.get(id_list(row, "sale_line_ids").first()?).copied();
@@ -185,7 +222,10 @@ impl Session<'_> {
             let id = value::id(record, &["id"])?;
             let name = names.text(&id.to_string()).unwrap_or_default();
             let kind = self.kind(record, name);
-            let all: Vec<&Json> = rows.iter().filter(|row| linked_id(row, "move_id") == Some(id)).collect();
+            let all: Vec<&Json> = rows
+                .iter()
+                .filter(|row| linked_id(row, "move_id") == Some(id))
+                .collect();
             let (own, total) = share(record, &all, sale.id, sale_of)?;
             Some(Document {
                 id,
@@ -207,21 +247,36 @@ impl Session<'_> {
     }
 
     /// The id of the sale for each line that these rows are linked to.
-    async fn sales_of_lines(&self, sale: &Sale, rows: &[Json]) -> Result<HashMap<i64, i64>, Failure> {
+    async fn sales_of_lines(
+        &self,
+        sale: &Sale,
+        rows: &[Json],
+    ) -> Result<HashMap<i64, i64>, Failure> {
         let own = id_list(&sale.record, "order_line");
         let mut sales: HashMap<i64, i64> = own.into_iter().map(|line| (line, sale.id)).collect();
         let linked = rows.iter().flat_map(|row| id_list(row, "sale_line_ids"));
         let others: Vec<i64> = linked.filter(|line| !sales.contains_key(line)).collect();
         if !others.is_empty() {
-            let lines = self.api.search(SALE_LINE, json!([["id", "in", others]]), &["order_id"]).await?;
-            sales.extend(lines.iter().filter_map(|line| value::id(line, &["id"]).zip(linked_id(line, "order_id"))));
+            let lines = self
+                .api
+                .search(SALE_LINE, json!([["id", "in", others]]), &["order_id"])
+                .await?;
+            sales.extend(
+                lines
+                    .iter()
+                    .filter_map(|line| value::id(line, &["id"]).zip(linked_id(line, "order_id"))),
+            );
         }
         Ok(sales)
     }
 
     fn kind(&self, record: &Json, external_id: &str) -> Kind {
         if record.text("move_type") == Some("out_invoice") {
-            return if linked_id(record, "reversed_entry_id").is_some() { Kind::Reversal } else { Kind::Invoice };
+            return if linked_id(record, "reversed_entry_id").is_some() {
+                Kind::Reversal
+            } else {
+                Kind::Invoice
+            };
         }
         match ExternalId::part_after(external_id, &[self.tenant, "refund"]) {
             Some(refund_id) => Kind::Refund(refund_id),
@@ -233,7 +288,9 @@ impl Session<'_> {
     fn status(&self, goal: &Goal<'_>, record: &Json, kind: &Kind, external_id: &str) -> Status {
         match (state(record), kind) {
             ("draft", Kind::Refund(refund_id)) => match goal.ledger.refund(refund_id) {
-                Some(entry) if self.credit_note_id(entry).to_string() == external_id => Status::Draft,
+                Some(entry) if self.credit_note_id(entry).to_string() == external_id => {
+                    Status::Draft
+                }
                 Some(_) => Status::Outdated,
                 None if goal.refund_id() == Some(refund_id) => Status::Outdated,
                 None => Status::Unclaimed,
@@ -253,8 +310,17 @@ pub(crate) fn share<'a>(
     sale_id: i64,
     sale_of: impl Fn(&Json) -> Option<i64>,
 ) -> Option<(Vec<&'a Json>, Decimal)> {
-    let first = rows.iter().copied().filter_map(&sale_of).min().unwrap_or(sale_id);
-    let own: Vec<&Json> = rows.iter().copied().filter(|row| sale_of(row).unwrap_or(first) == sale_id).collect();
+    let first = rows
+        .iter()
+        .copied()
+        .filter_map(&sale_of)
+        .min()
+        .unwrap_or(sale_id);
+    let own: Vec<&Json> = rows
+        .iter()
+        .copied()
+        .filter(|row| sale_of(row).unwrap_or(first) == sale_id)
+        .collect();
     if own.len() == rows.len() {
         return Some((own, figure(document, "amount_total")));
     }
@@ -263,7 +329,10 @@ pub(crate) fn share<'a>(
 }
 
 pub(crate) fn number_of(document: &Json) -> Option<String> {
-    document.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned)
+    document
+        .text("name")
+        .filter(|name| !["", "/"].contains(name))
+        .map(str::to_owned)
 }
 
 fn document_row(row: &Json) -> DocumentRow {

@@ -46,15 +46,19 @@ impl<'a> Correction<'a> {
             let reserved = reserved.get(&sold.id).copied().unwrap_or_default();
             let mut struck = sale.books.invoiced(sold.id) - reserved - sold.qty;
             let is_repriced = |row: &DocumentRow| {
-                let difference =
-                    (row.price.discounted() - sold.price.discounted()) * row.qty.min(sold.qty.max(Decimal::ONE));
+                let difference = (row.price.discounted() - sold.price.discounted())
+                    * row.qty.min(sold.qty.max(Decimal::ONE));
                 let has_new_price = !keeps_price && difference.abs() > goal.tolerance();
                 goal.covers_all_lines() && (has_new_price || row.price.taxes != sold.price.taxes)
             };
             let mut invoiced = standing_rows(sale, sold);
             invoiced.sort_by_key(|(_, rest)| !is_repriced(rest.row));
             for (invoice, rest) in invoiced {
-                let qty = if is_repriced(rest.row) { rest.qty } else { rest.qty.min(struck) };
+                let qty = if is_repriced(rest.row) {
+                    rest.qty
+                } else {
+                    rest.qty.min(struck)
+                };
                 if invoice.status == Status::Posted && qty > Decimal::ZERO {
                     struck -= qty;
                     correction.has_new_prices |= is_repriced(rest.row);
@@ -87,7 +91,10 @@ impl<'a> Correction<'a> {
     }
 
     fn value(&self) -> Decimal {
-        self.rows.iter().map(|reversed| reversed.row.total * reversed.qty / reversed.row.qty).sum()
+        self.rows
+            .iter()
+            .map(|reversed| reversed.row.total * reversed.qty / reversed.row.qty)
+            .sum()
     }
 
     /// Deducts credit that the customer has got already. Even if nothing remains, the credit note
@@ -95,7 +102,11 @@ impl<'a> Correction<'a> {
     pub(super) fn offset(&mut self, surplus: Decimal, tolerance: Decimal) {
         let value = self.value();
         if surplus > tolerance && value > Decimal::ZERO {
-            self.covered = if surplus >= value - tolerance { Decimal::ONE } else { surplus / value };
+            self.covered = if surplus >= value - tolerance {
+                Decimal::ONE
+            } else {
+                surplus / value
+            };
         }
     }
 
@@ -106,7 +117,10 @@ impl<'a> Correction<'a> {
             linked.push((SALE_LINE_LINK, reversed.sold.id.to_string()));
             rows.push(linked);
             if !self.covered.is_zero() {
-                rows.push(reversed.import_row(format!("Already credited: {}", reversed.sold.title()), -self.covered));
+                rows.push(reversed.import_row(
+                    format!("Already credited: {}", reversed.sold.title()),
+                    -self.covered,
+                ));
             }
         }
         rows
@@ -117,12 +131,26 @@ impl Reversed<'_> {
     fn import_row(&self, text: String, share: Decimal) -> Row {
         let price = &self.row.price;
         vec![
-            ("invoice_line_ids/product_id/.id", self.sold.product.id.to_string()),
+            (
+                "invoice_line_ids/product_id/.id",
+                self.sold.product.id.to_string(),
+            ),
             ("invoice_line_ids/name", text),
             ("invoice_line_ids/quantity", self.qty.to_string()),
-            ("invoice_line_ids/price_unit", (price.unit * share).round_dp(6).to_string()),
+            (
+                "invoice_line_ids/price_unit",
+                (price.unit * share).round_dp(6).to_string(),
+            ),
             ("invoice_line_ids/discount", price.discount.to_string()),
-            ("invoice_line_ids/tax_ids/.id", price.taxes.iter().map(i64::to_string).collect::<Vec<_>>().join(",")),
+            (
+                "invoice_line_ids/tax_ids/.id",
+                price
+                    .taxes
+                    .iter()
+                    .map(i64::to_string)
+                    .collect::<Vec<_>>()
+                    .join(","),
+            ),
         ]
     }
 }
@@ -130,12 +158,23 @@ impl Reversed<'_> {
 /// The invoices' rows for a line, each with the quantity that neither staff nor we have reversed.
 fn standing_rows<'a>(sale: &'a Sale, sold: &'a SaleLine) -> Vec<(&'a Document, Reversed<'a>)> {
     let mut standing: Vec<(&Document, Reversed<'_>)> = Vec::new();
-    for document in sale.books.counted().filter(|document| !matches!(document.kind, Kind::Refund(_) | Kind::Reversal)) {
+    for document in sale
+        .books
+        .counted()
+        .filter(|document| !matches!(document.kind, Kind::Refund(_) | Kind::Reversal))
+    {
         for row in document.rows_of(sold.id) {
             // An invoice can also take pieces back, and a credit note can charge some.
             let mut reversed = -document.sign() * row.qty;
             if reversed < Decimal::ZERO {
-                standing.push((document, Reversed { sold, row, qty: -reversed }));
+                standing.push((
+                    document,
+                    Reversed {
+                        sold,
+                        row,
+                        qty: -reversed,
+                    },
+                ));
                 continue;
             }
             standing.sort_by_key(|(_, rest)| rest.row.price != row.price);

@@ -23,7 +23,14 @@ use crate::period::Journal;
 use crate::{Session, accepted, html, imported, linked_id, not_visible, sale};
 
 /// The fields to compare of a credit note.
-const FIELDS: &[&str] = &["name", "state", "amount_untaxed", "amount_total", "currency_id", "invoice_line_ids"];
+const FIELDS: &[&str] = &[
+    "name",
+    "state",
+    "amount_untaxed",
+    "amount_total",
+    "currency_id",
+    "invoice_line_ids",
+];
 
 const QUANTITY: &str = "invoice_line_ids/quantity";
 
@@ -42,9 +49,14 @@ impl Session<'_> {
 
     /// A refund counts as delivered once it has a credit note of its whole credit. In any other
     /// case it is sent again, which skips the steps that are done.
-    pub(crate) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+    pub(crate) async fn find_refund(
+        &self,
+        delivery: &Outgoing,
+    ) -> Result<Option<Receipt>, Failure> {
         let goal = Goal::of(delivery)?;
-        let Some(entry) = goal.own_credit() else { return Ok(None) };
+        let Some(entry) = goal.own_credit() else {
+            return Ok(None);
+        };
         if self.id_of(&delivery.reference).await?.is_none() {
             return Ok(None);
         }
@@ -55,7 +67,10 @@ impl Session<'_> {
         if problems.text().is_some() {
             return Ok(None);
         }
-        let note = sale.books.note_of(entry).filter(|note| note.total == entry.credited() && !is_void(&goal, &sale));
+        let note = sale
+            .books
+            .note_of(entry)
+            .filter(|note| note.total == entry.credited() && !is_void(&goal, &sale));
         Ok(note.map(|note| Receipt::already_there(note.number.clone())))
     }
 
@@ -70,16 +85,23 @@ impl Session<'_> {
         let positions = self.positions(goal, sale).await?;
         let plan = credits::plan(goal, sale, &positions, problems);
         self.write_correction(goal, sale, &plan.correction).await?;
-        let own = goal.own_credit().and_then(|entry| sale.books.note_of(entry));
-        let mut receipt = own.map_or(Receipt::NOTHING_TO_CREDIT, |note| Receipt::already_there(note.number.clone()));
+        let own = goal
+            .own_credit()
+            .and_then(|entry| sale.books.note_of(entry));
+        let mut receipt = own.map_or(Receipt::NOTHING_TO_CREDIT, |note| {
+            Receipt::already_there(note.number.clone())
+        });
         for missing in &plan.notes {
-            let written = self.write_credit_note(goal, sale, &positions, missing).await?;
+            let written = self
+                .write_credit_note(goal, sale, &positions, missing)
+                .await?;
             if goal.own_credit() == Some(missing.entry) {
                 receipt = written;
             }
         }
         // After their replacements: only an outdated draft tells a retry that one is due.
-        self.cancel_drafts(sale, |note| note.status == Status::Outdated).await?;
+        self.cancel_drafts(sale, |note| note.status == Status::Outdated)
+            .await?;
         if is_void(goal, sale) {
             self.cancel_credit_notes(goal.delivery).await?;
         }
@@ -99,25 +121,57 @@ impl Session<'_> {
             return Ok(());
         }
         let is_draft = |note: &Document| matches!(note.status, Status::Draft | Status::Outdated);
-        self.cancel_drafts(&sale, |note| matches!(note.kind, Kind::Refund(_)) && is_draft(note)).await
+        self.cancel_drafts(&sale, |note| {
+            matches!(note.kind, Kind::Refund(_)) && is_draft(note)
+        })
+        .await
     }
 
-    async fn cancel_drafts(&self, sale: &Sale, is_meant: impl Fn(&Document) -> bool) -> Result<(), Failure> {
-        let ids: Vec<i64> = sale.books.0.iter().filter(|note| is_meant(note)).map(|note| note.id).collect();
+    async fn cancel_drafts(
+        &self,
+        sale: &Sale,
+        is_meant: impl Fn(&Document) -> bool,
+    ) -> Result<(), Failure> {
+        let ids: Vec<i64> = sale
+            .books
+            .0
+            .iter()
+            .filter(|note| is_meant(note))
+            .map(|note| note.id)
+            .collect();
         if ids.is_empty() {
             return Ok(());
         }
         self.check_may_credit().await?;
         // Odoo would also cancel one that an accountant has posted since we read it.
-        let drafts = self.api.search(DOCUMENT, json!([["id", "in", ids], ["state", "=", "draft"]]), &["id"]).await?;
+        let drafts = self
+            .api
+            .search(
+                DOCUMENT,
+                json!([["id", "in", ids], ["state", "=", "draft"]]),
+                &["id"],
+            )
+            .await?;
         if drafts.len() < ids.len() {
-            return Err(Failure::Unknown("a credit note has changed in the ERP during this attempt".to_owned()));
+            return Err(Failure::Unknown(
+                "a credit note has changed in the ERP during this attempt".to_owned(),
+            ));
         }
-        self.press(DOCUMENT, "button_cancel", &ids, "cancel the draft credit note, so do not post it").await
+        self.press(
+            DOCUMENT,
+            "button_cancel",
+            &ids,
+            "cancel the draft credit note, so do not post it",
+        )
+        .await
     }
 
     /// Turns the credit notes that were cancelled with the sale into drafts again.
-    pub(super) async fn restore_credit_notes(&self, goal: &Goal<'_>, sale: &mut Sale) -> Result<(), Failure> {
+    pub(super) async fn restore_credit_notes(
+        &self,
+        goal: &Goal<'_>,
+        sale: &mut Sale,
+    ) -> Result<(), Failure> {
         let cancelled = |entry: &RefundEntry| {
             let newest = sale.books.0.iter().rfind(|note| note.is_of(entry))?;
             let is_needed = entry.credit().is_some() && sale.books.note_of(entry).is_none();
@@ -126,13 +180,24 @@ impl Session<'_> {
         let ids: Vec<i64> = goal.ledger.refunds.iter().filter_map(cancelled).collect();
         if !ids.is_empty() {
             self.check_may_credit().await?;
-            self.press(DOCUMENT, "button_draft", &ids, "restore the cancelled credit note").await?;
+            self.press(
+                DOCUMENT,
+                "button_draft",
+                &ids,
+                "restore the cancelled credit note",
+            )
+            .await?;
             sale.books = self.read_books(goal, sale).await?;
         }
         Ok(())
     }
 
-    async fn write_correction(&self, goal: &Goal<'_>, sale: &Sale, correction: &Correction<'_>) -> Result<(), Failure> {
+    async fn write_correction(
+        &self,
+        goal: &Goal<'_>,
+        sale: &Sale,
+        correction: &Correction<'_>,
+    ) -> Result<(), Failure> {
         if correction.is_empty() {
             return Ok(());
         }
@@ -141,13 +206,29 @@ impl Session<'_> {
             other => other?,
         }
         // Attempts that have read the same documents make the same credit note.
-        let newest = sale.books.0.last().map_or(0, |document| document.id).to_string();
+        let newest = sale
+            .books
+            .0
+            .last()
+            .map_or(0, |document| document.id)
+            .to_string();
         let id = ExternalId::of(&[self.tenant, "correction", &goal.delivery.reference, &newest]);
         let number = order_number(&goal.order).unwrap_or(sale.name());
         let mut rows = correction.import_rows();
-        rows[0]
-            .splice(0..0, head(&id, sale, self.message_day(goal), number, "The order was changed after its invoice."));
-        accepted(self.api.load(DOCUMENT, &rows).await?, "accept the credit note that corrects the invoice")
+        rows[0].splice(
+            0..0,
+            head(
+                &id,
+                sale,
+                self.message_day(goal),
+                number,
+                "The order was changed after its invoice.",
+            ),
+        );
+        accepted(
+            self.api.load(DOCUMENT, &rows).await?,
+            "accept the credit note that corrects the invoice",
+        )
     }
 
     async fn write_credit_note(
@@ -159,66 +240,151 @@ impl Session<'_> {
     ) -> Result<Receipt, Failure> {
         self.check_may_credit().await?;
         let entry = missing.entry;
-        let earlier = goal.ledger.refunds.iter().take_while(|other| other.id != entry.id);
+        let earlier = goal
+            .ledger
+            .refunds
+            .iter()
+            .take_while(|other| other.id != entry.id);
         let earlier: Vec<Refund> = earlier.filter_map(RefundEntry::credit).collect();
-        let credit = Refund { amount: missing.amount, items: missing.items.clone(), ..entry.refund.clone() };
+        let credit = Refund {
+            amount: missing.amount,
+            items: missing.items.clone(),
+            ..entry.refund.clone()
+        };
         let order = &refund::credited_order(&credit, &earlier, &goal.order)?;
         let day = self.refund_day(goal, sale, entry);
-        let is_locked = self.note_locked_period(sale.id, Journal::Sales, "credit note", day).await?;
+        let is_locked = self
+            .note_locked_period(sale.id, Journal::Sales, "credit note", day)
+            .await?;
 
         let receipt = if let Some(found) = self.credit_note(entry, order).await? {
             found.receipt
         } else {
-            let rows = self.master_data(goal, sale, order).await?.mapping(order, self.options).lines()?;
+            let rows = self
+                .master_data(goal, sale, order)
+                .await?
+                .mapping(order, self.options)
+                .lines()?;
             let mut rows = link(rows, order, positions, missing.links.clone());
             let number = order_number(order).unwrap_or(&credit.order_id);
             let reason = credit.reason.as_deref().unwrap_or_default();
             // The first line shares the credit note's row.
-            rows[0].splice(0..0, head(&self.credit_note_id(entry), sale, day, number, reason));
+            rows[0].splice(
+                0..0,
+                head(&self.credit_note_id(entry), sale, day, number, reason),
+            );
             let reply = self.api.load(DOCUMENT, &rows).await?;
             let found = self.credit_note(entry, order).await;
-            imported(goal.delivery, reply, found.map(|found| found.map(|found| found.receipt)))?
+            imported(
+                goal.delivery,
+                reply,
+                found.map(|found| found.map(|found| found.receipt)),
+            )?
         };
-        let Found { id, remainder, .. } = self.credit_note(entry, order).await?.ok_or_else(not_visible)?;
+        let Found { id, remainder, .. } = self
+            .credit_note(entry, order)
+            .await?
+            .ok_or_else(not_visible)?;
         if let Some(remainder) = remainder {
             let name = format!("credit note (id {id})");
             let mut reference = refund::reference(entry.id.as_deref().unwrap_or_default());
             // The draft that this one replaces may have a rounding line of the same amount.
-            if sale.books.0.iter().any(|note| note.is_of(entry) && note.id != id) {
+            if sale
+                .books
+                .0
+                .iter()
+                .any(|note| note.is_of(entry) && note.id != id)
+            {
                 reference = format!("{reference} {id}");
             }
-            self.add_rounding(DOCUMENT, id, &name, &reference, &comparison::rounding_line(order, remainder)).await?;
-            if let Some(remainder) = self.credit_note(entry, order).await?.and_then(|found| found.remainder) {
-                return Err(Failure::Conflict(format!("the ERP's {name} still lacks {remainder} of its total")));
+            self.add_rounding(
+                DOCUMENT,
+                id,
+                &name,
+                &reference,
+                &comparison::rounding_line(order, remainder),
+            )
+            .await?;
+            if let Some(remainder) = self
+                .credit_note(entry, order)
+                .await?
+                .and_then(|found| found.remainder)
+            {
+                return Err(Failure::Conflict(format!(
+                    "the ERP's {name} still lacks {remainder} of its total"
+                )));
             }
         }
         Ok(receipt.in_period(is_locked))
     }
 
     /// The day of a refund. One without a time of its own has that of its first message.
-    pub(super) fn refund_day(&self, goal: &Goal<'_>, sale: &Sale, entry: &RefundEntry) -> NaiveDate {
-        let stated = entry.refund.refunded_at.map(|moment| self.options.sales.day(moment));
+    pub(super) fn refund_day(
+        &self,
+        goal: &Goal<'_>,
+        sale: &Sale,
+        entry: &RefundEntry,
+    ) -> NaiveDate {
+        let stated = entry
+            .refund
+            .refunded_at
+            .map(|moment| self.options.sales.day(moment));
         let of_credit_note = || sale.books.0.iter().find(|note| note.is_of(entry))?.day;
-        stated.or_else(of_credit_note).unwrap_or(self.message_day(goal))
+        stated
+            .or_else(of_credit_note)
+            .unwrap_or(self.message_day(goal))
     }
 
     fn message_day(&self, goal: &Goal<'_>) -> NaiveDate {
-        self.options.sales.day(goal.delivery.content.occurred_at.unwrap_or(goal.delivery.now))
+        self.options.sales.day(
+            goal.delivery
+                .content
+                .occurred_at
+                .unwrap_or(goal.delivery.now),
+        )
     }
 
     /// Finds a refund's credit note, and verifies that it matches `order`.
-    async fn credit_note(&self, entry: &RefundEntry, order: &Order) -> Result<Option<Found>, Failure> {
+    async fn credit_note(
+        &self,
+        entry: &RefundEntry,
+        order: &Order,
+    ) -> Result<Option<Found>, Failure> {
         // Version 0.1 used the refund's id as the reference.
-        let former = entry.refund.external_refund_id.as_ref().or(entry.id.as_ref());
-        let likely = json!([["ref", "in", [order_number(order).unwrap_or(&entry.refund.order_id), former]]]);
-        let Some(id) = self.lookup(DOCUMENT, &self.credit_note_id(entry), likely).await?.visible() else {
+        let former = entry
+            .refund
+            .external_refund_id
+            .as_ref()
+            .or(entry.id.as_ref());
+        let likely = json!([[
+            "ref",
+            "in",
+            [
+                order_number(order).unwrap_or(&entry.refund.order_id),
+                former
+            ]
+        ]]);
+        let Some(id) = self
+            .lookup(DOCUMENT, &self.credit_note_id(entry), likely)
+            .await?
+            .visible()
+        else {
             return Ok(None);
         };
-        let Some(note) = self.api.read(DOCUMENT, id, FIELDS).await? else { return Ok(None) };
-        let differs = |difference| Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"));
+        let Some(note) = self.api.read(DOCUMENT, id, FIELDS).await? else {
+            return Ok(None);
+        };
+        let differs = |difference| {
+            Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"))
+        };
         let remainder =
-            comparison::rounding(&sale::totals(&note, "invoice_line_ids", order), order).map_err(differs)?;
-        Ok(Some(Found { id, receipt: Receipt::already_there(number_of(&note)), remainder }))
+            comparison::rounding(&sale::totals(&note, "invoice_line_ids", order), order)
+                .map_err(differs)?;
+        Ok(Some(Found {
+            id,
+            receipt: Receipt::already_there(number_of(&note)),
+            remainder,
+        }))
     }
 }
 
@@ -232,24 +398,38 @@ pub(super) fn is_void(goal: &Goal<'_>, sale: &Sale) -> bool {
 fn head(id: &ExternalId, sale: &Sale, day: NaiveDate, order_number: &str, text: &str) -> Row {
     let cell = |id: Option<i64>| id.map(|id| id.to_string()).unwrap_or_default();
     let invoice = sale.books.invoices().last();
-    let partner = invoice.and_then(|invoice| invoice.partner).or(linked_id(&sale.record, "partner_invoice_id"));
+    let partner = invoice
+        .and_then(|invoice| invoice.partner)
+        .or(linked_id(&sale.record, "partner_invoice_id"));
     vec![
         ("id", id.to_string()),
         ("move_type", "out_refund".to_owned()),
         ("partner_id/.id", cell(partner)),
-        ("currency_id/.id", cell(linked_id(&sale.record, "currency_id"))),
-        ("fiscal_position_id/.id", cell(linked_id(&sale.record, "fiscal_position_id"))),
+        (
+            "currency_id/.id",
+            cell(linked_id(&sale.record, "currency_id")),
+        ),
+        (
+            "fiscal_position_id/.id",
+            cell(linked_id(&sale.record, "fiscal_position_id")),
+        ),
         ("invoice_date", day.to_string()),
         ("invoice_origin", sale.name().to_owned()),
         ("ref", order_number.to_owned()),
-        ("reversed_entry_id/.id", cell(invoice.map(|invoice| invoice.id))),
+        (
+            "reversed_entry_id/.id",
+            cell(invoice.map(|invoice| invoice.id)),
+        ),
         ("narration", html(text)),
     ]
 }
 
 /// The order number that the customer knows.
 fn order_number(order: &Order) -> Option<&str> {
-    order.external_order_number.as_deref().or(order.external_order_id.as_deref())
+    order
+        .external_order_number
+        .as_deref()
+        .or(order.external_order_id.as_deref())
 }
 
 /// Turns the mapped lines of `credit` into a credit note's rows, and links these quantities to the
@@ -257,20 +437,45 @@ fn order_number(order: &Order) -> Option<&str> {
 fn link(rows: Vec<Row>, credit: &Order, positions: &[Position<'_>], mut links: Pieces) -> Vec<Row> {
     let with_qty = |row: &Row, qty: Decimal| -> Row {
         row.iter()
-            .map(|(column, text)| (*column, if *column == QUANTITY { qty.to_string() } else { text.clone() }))
+            .map(|(column, text)| {
+                (
+                    *column,
+                    if *column == QUANTITY {
+                        qty.to_string()
+                    } else {
+                        text.clone()
+                    },
+                )
+            })
             .collect()
     };
     let mut linked = Vec::new();
     for (row, line) in rows.into_iter().map(of_credit_note).zip(&credit.items) {
-        let qty =
-            row.iter().find(|(column, _)| *column == QUANTITY).and_then(|(_, text)| exact(text)).unwrap_or_default();
-        let is_its = |position: &&Position<'_>| position.line.is_some_and(|sold| sold.line_id == line.line_id);
-        let sale_line = positions.iter().find(is_its).map(|position| position.sold.id);
+        let qty = row
+            .iter()
+            .find(|(column, _)| *column == QUANTITY)
+            .and_then(|(_, text)| exact(text))
+            .unwrap_or_default();
+        let is_its = |position: &&Position<'_>| {
+            position
+                .line
+                .is_some_and(|sold| sold.line_id == line.line_id)
+        };
+        let sale_line = positions
+            .iter()
+            .find(is_its)
+            .map(|position| position.sold.id);
         match sale_line.and_then(|id| Some((id, links.get_mut(&id)?))) {
             Some((sale_line, rest)) if !rest.is_zero() => {
                 let part = qty.min(*rest);
                 *rest -= part;
-                linked.push([with_qty(&row, part), vec![(SALE_LINE_LINK, sale_line.to_string())]].concat());
+                linked.push(
+                    [
+                        with_qty(&row, part),
+                        vec![(SALE_LINE_LINK, sale_line.to_string())],
+                    ]
+                    .concat(),
+                );
                 linked.extend((part < qty).then(|| with_qty(&row, qty - part)));
             }
             _ => linked.push(row),

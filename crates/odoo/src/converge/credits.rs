@@ -54,15 +54,37 @@ pub(super) fn plan<'a>(
     positions: &'a [Position<'a>],
     problems: &mut Problems,
 ) -> Plan<'a> {
-    let unassigned = positions.iter().map(|position| (position.sold.id, position.taken_off())).collect();
-    let mut planner = Planner { goal, sale, positions, surplus: Decimal::ZERO, unassigned, reserved: Pieces::new() };
-    planner.surplus = sale.books.counted().map(|document| planner.lasting_credit(document)).sum();
+    let unassigned = positions
+        .iter()
+        .map(|position| (position.sold.id, position.taken_off()))
+        .collect();
+    let mut planner = Planner {
+        goal,
+        sale,
+        positions,
+        surplus: Decimal::ZERO,
+        unassigned,
+        reserved: Pieces::new(),
+    };
+    planner.surplus = sale
+        .books
+        .counted()
+        .map(|document| planner.lasting_credit(document))
+        .sum();
     planner.surplus += planner.final_reversals() + planner.unbilled_goods();
 
     // What Odoo has belongs first to its own refund, then to those booked by hand, then to the oldest.
-    let mut entries: Vec<&RefundEntry> = goal.ledger.refunds.iter().filter(|entry| entry.credit().is_some()).collect();
+    let mut entries: Vec<&RefundEntry> = goal
+        .ledger
+        .refunds
+        .iter()
+        .filter(|entry| entry.credit().is_some())
+        .collect();
     entries.sort_by_key(|entry| (sale.books.note_of(entry).is_none(), entry.id.is_some()));
-    let notes: Vec<Missing<'_>> = entries.into_iter().filter_map(|entry| planner.settle(entry)).collect();
+    let notes: Vec<Missing<'_>> = entries
+        .into_iter()
+        .filter_map(|entry| planner.settle(entry))
+        .collect();
 
     let mut correction = Correction::default();
     if !sale.is_cancelled() {
@@ -75,13 +97,19 @@ pub(super) fn plan<'a>(
 impl<'a> Planner<'a> {
     /// What a document credits beyond the goods that Odoo will invoice again.
     fn lasting_credit(&self, document: &Document) -> Decimal {
-        let unlinked: Decimal = document.rows.iter().filter(|row| row.sale_lines.is_empty()).map(|row| row.total).sum();
+        let unlinked: Decimal = document
+            .rows
+            .iter()
+            .filter(|row| row.sale_lines.is_empty())
+            .map(|row| row.total)
+            .sum();
         match document.kind {
             Kind::Invoice => Decimal::ZERO,
             Kind::Correction | Kind::Manual => unlinked,
             // A refund may credit goods at another price than they are sold for.
             Kind::Refund(_) | Kind::Reversal => {
-                -document.sign() * (document.total - self.value(|position| document.qty_of(position.sold.id)))
+                -document.sign()
+                    * (document.total - self.value(|position| document.qty_of(position.sold.id)))
             }
         }
     }
@@ -106,17 +134,27 @@ impl<'a> Planner<'a> {
     fn unbilled_goods(&self) -> Decimal {
         let value = self.value(|position| position.sold.unbilled());
         let is_refunded = value <= self.goal.ledger.credit_without_goods() + self.goal.tolerance();
-        if is_refunded && !self.is_waiting() { value } else { Decimal::ZERO }
+        if is_refunded && !self.is_waiting() {
+            value
+        } else {
+            Decimal::ZERO
+        }
     }
 
     /// Whether goods may still get a delivery.
     fn is_waiting(&self) -> bool {
-        let is_called_off = matches!(self.goal.ledger.stop(), Some(Stop::Refunded | Stop::Cancelled));
+        let is_called_off = matches!(
+            self.goal.ledger.stop(),
+            Some(Stop::Refunded | Stop::Cancelled)
+        );
         !self.sale.is_confirmed() || (self.sale.is_stopped() && !is_called_off)
     }
 
     fn value(&self, qty: impl Fn(&Position<'_>) -> Decimal) -> Decimal {
-        self.positions.iter().map(|position| position.value(qty(position))).sum()
+        self.positions
+            .iter()
+            .map(|position| position.value(qty(position)))
+            .sum()
     }
 
     /// Sets a refund's credit against what Odoo has. Returns its credit note, if that is to be made.
@@ -130,18 +168,38 @@ impl<'a> Planner<'a> {
             self.surplus -= beyond_goods;
             // An earlier attempt may have ended before the rounding line.
             let lacking = credit - note.total;
-            let is_unfinished = note.status == Status::Draft && !lacking.is_zero() && lacking.abs() <= tolerance;
-            return (is_unfinished && self.is_due(entry)).then_some(Missing { entry, amount: credit, items, links });
+            let is_unfinished =
+                note.status == Status::Draft && !lacking.is_zero() && lacking.abs() <= tolerance;
+            return (is_unfinished && self.is_due(entry)).then_some(Missing {
+                entry,
+                amount: credit,
+                items,
+                links,
+            });
         }
-        let available = if self.surplus > tolerance { self.surplus } else { Decimal::ZERO };
+        let available = if self.surplus > tolerance {
+            self.surplus
+        } else {
+            Decimal::ZERO
+        };
         if !self.is_due(entry) {
             self.surplus -= beyond_goods.clamp(Decimal::ZERO, available);
             self.reserve(&links);
             return None;
         }
-        let mut missing = Missing { entry, amount: credit, items, links };
+        let mut missing = Missing {
+            entry,
+            amount: credit,
+            items,
+            links,
+        };
         if self.sale.is_cancelled() && self.sale.books.invoices().next().is_some() {
-            let standing: Decimal = self.sale.books.counted().map(|document| document.sign() * document.total).sum();
+            let standing: Decimal = self
+                .sale
+                .books
+                .counted()
+                .map(|document| document.sign() * document.total)
+                .sum();
             missing.amount = credit.min(standing);
         } else {
             self.leave_out_credited_goods(&mut missing);
@@ -161,20 +219,33 @@ impl<'a> Planner<'a> {
         let books = &self.sale.books;
         for position in self.positions {
             let sold = position.sold;
-            let Some((line, linked)) = position.line.zip(missing.links.get_mut(&sold.id)) else { continue };
+            let Some((line, linked)) = position.line.zip(missing.links.get_mut(&sold.id)) else {
+                continue;
+            };
             // With the whole link, Odoo would invoice this much again.
             let twice = sold.qty + *linked - books.invoiced(sold.id);
             let credited = books.credited_by_staff(sold.id).min(twice).min(*linked);
-            let names_goods = |item: &RefundedLine| line.line_id.as_ref() == Some(&item.line_id) && !item.qty.is_zero();
-            let Some(place) = missing.items.iter().position(names_goods).filter(|_| credited > Decimal::ZERO) else {
+            let names_goods = |item: &RefundedLine| {
+                line.line_id.as_ref() == Some(&item.line_id) && !item.qty.is_zero()
+            };
+            let Some(place) = missing
+                .items
+                .iter()
+                .position(names_goods)
+                .filter(|_| credited > Decimal::ZERO)
+            else {
                 continue;
             };
-            let value = position.value(credited).round_dp(self.goal.order.minor_digits());
+            let value = position
+                .value(credited)
+                .round_dp(self.goal.order.minor_digits());
             *linked -= credited;
             missing.amount -= value;
             let item = &mut missing.items[place];
             item.qty -= (credited * line.qty / position.ordered).round_dp(6);
-            item.amount = item.amount.map(|amount| (amount - value).max(Decimal::ZERO));
+            item.amount = item
+                .amount
+                .map(|amount| (amount - value).max(Decimal::ZERO));
             if item.qty <= Decimal::ZERO {
                 missing.items.remove(place);
             }
@@ -184,7 +255,8 @@ impl<'a> Planner<'a> {
     /// Only a refund's own message makes its credit note, so that one which a clerk has deleted
     /// stays deleted. Any message replaces an outdated draft.
     fn is_due(&self, entry: &RefundEntry) -> bool {
-        let is_own = self.goal.is(MessageType::RefundCreated) && entry.id.as_deref() == self.goal.refund_id();
+        let is_own = self.goal.is(MessageType::RefundCreated)
+            && entry.id.as_deref() == self.goal.refund_id();
         let is_outdated = |note: &Document| note.is_of(entry) && note.status == Status::Outdated;
         entry.id.is_some() && (is_own || self.sale.books.0.iter().any(is_outdated))
     }

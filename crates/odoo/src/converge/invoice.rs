@@ -36,18 +36,35 @@ impl Session<'_> {
             self.create_invoice(sale).await?;
             *sale = self.sale_of(goal).await?;
         }
-        if is_due && shortfall(goal, &sale.books).is_none_or(|amount| amount.abs() <= goal.tolerance()) {
+        if is_due
+            && shortfall(goal, &sale.books).is_none_or(|amount| amount.abs() <= goal.tolerance())
+        {
             self.round(goal, sale).await?;
-            for invoice in sale.books.0.iter_mut().filter(|draft| is_of_wizard(draft) && is_new(draft)) {
+            for invoice in sale
+                .books
+                .0
+                .iter_mut()
+                .filter(|draft| is_of_wizard(draft) && is_new(draft))
+            {
                 is_locked |= self.post(goal, sale.id, invoice).await?;
             }
         }
         while let Some(place) = next_credit_note(goal, settlement, &sale.books) {
-            let invoiced_on = sale.books.invoices().filter_map(|invoice| invoice.day).min();
+            let invoiced_on = sale
+                .books
+                .invoices()
+                .filter_map(|invoice| invoice.day)
+                .min();
             let note = &mut sale.books.0[place];
             // It keeps the refund's date, but must not lower the revenue of a period before its invoice.
             if let Some(day) = invoiced_on.filter(|day| note.day.is_some_and(|own| own < *day)) {
-                self.write(DOCUMENT, &[note.id], json!({"date": day}), "book the credit note with its invoice").await?;
+                self.write(
+                    DOCUMENT,
+                    &[note.id],
+                    json!({"date": day}),
+                    "book the credit note with its invoice",
+                )
+                .await?;
                 note.day = Some(day);
             }
             is_locked |= self.post(goal, sale.id, note).await?;
@@ -61,49 +78,112 @@ impl Session<'_> {
             ["move_type", "=", "out_invoice"],
             ["state", "!=", "cancel"],
             ["payment_state", "!=", "reversed"],
-            ["partner_id", "child_of", linked_id(&sale.record, "partner_id")],
+            [
+                "partner_id",
+                "child_of",
+                linked_id(&sale.record, "partner_id")
+            ],
             ["line_ids", "not any", [["sale_line_ids", "!=", false]]],
             "|",
             "|",
             ["invoice_origin", "=", sale.name()],
-            ["ref", "in", [sale.name(), sale.record.text("client_order_ref").unwrap_or(sale.name())]],
-            ["line_ids.matched_credit_ids.credit_move_id.move_id.ref", "=like", memo(&sale.record, "%")],
+            [
+                "ref",
+                "in",
+                [
+                    sale.name(),
+                    sale.record.text("client_order_ref").unwrap_or(sale.name())
+                ]
+            ],
+            [
+                "line_ids.matched_credit_ids.credit_move_id.move_id.ref",
+                "=like",
+                memo(&sale.record, "%")
+            ],
         ]);
         Ok(!self.api.search(DOCUMENT, domain, &["id"]).await?.is_empty())
     }
 
     async fn create_invoice(&self, sale: &Sale) -> Result<(), Failure> {
         const WHAT: &str = "create the invoice";
-        let values = json!({"sale_order_ids": [[6, 0, [sale.id]]], "advance_payment_method": "delivered"});
-        let wizard = match self.api.call(WIZARD, "create", &json!({"vals_list": [values]})).await? {
+        let values =
+            json!({"sale_order_ids": [[6, 0, [sale.id]]], "advance_payment_method": "delivered"});
+        let wizard = match self
+            .api
+            .call(WIZARD, "create", &json!({"vals_list": [values]}))
+            .await?
+        {
             Reply::Done(ids) => ids.as_array().and_then(|ids| value::id(ids.first()?, &[])),
             rejected @ Reply::Rejected(_) => return accepted(rejected, WHAT),
         };
-        let no_id = || Failure::NotDelivered("the ERP did not return the id of its invoicing dialog".to_owned());
-        self.press(WIZARD, "create_invoices", &[wizard.ok_or_else(no_id)?], WHAT).await
+        let no_id = || {
+            Failure::NotDelivered(
+                "the ERP did not return the id of its invoicing dialog".to_owned(),
+            )
+        };
+        self.press(
+            WIZARD,
+            "create_invoices",
+            &[wizard.ok_or_else(no_id)?],
+            WHAT,
+        )
+        .await
     }
 
     /// Each document is rounded on its own. The cents that are left would stay an open receivable.
     async fn round(&self, goal: &Goal<'_>, sale: &Sale) -> Result<(), Failure> {
-        let has_product = self.options.sales.skus.all().any(|(kind, _)| kind == "rounding");
-        let remainder = shortfall(goal, &sale.books).filter(|amount| has_product && !amount.is_zero());
+        let has_product = self
+            .options
+            .sales
+            .skus
+            .all()
+            .any(|(kind, _)| kind == "rounding");
+        let remainder =
+            shortfall(goal, &sale.books).filter(|amount| has_product && !amount.is_zero());
         let takes_it = |draft: &&Document| {
-            is_new(draft) && (is_of_wizard(draft) || draft.kind == Kind::Correction) && draft.total > goal.tolerance()
+            is_new(draft)
+                && (is_of_wizard(draft) || draft.kind == Kind::Correction)
+                && draft.total > goal.tolerance()
         };
-        let Some((remainder, draft)) = remainder.zip(sale.books.0.iter().rfind(takes_it)) else { return Ok(()) };
+        let Some((remainder, draft)) = remainder.zip(sale.books.0.iter().rfind(takes_it)) else {
+            return Ok(());
+        };
         let line = comparison::rounding_line(&goal.order, draft.sign() * remainder);
         let reference = format!("{} document {}", goal.delivery.reference, draft.id);
-        self.add_rounding(DOCUMENT, draft.id, &format!("draft (id {})", draft.id), &reference, &line).await
+        self.add_rounding(
+            DOCUMENT,
+            draft.id,
+            &format!("draft (id {})", draft.id),
+            &reference,
+            &line,
+        )
+        .await
     }
 
     /// Posts one draft. Given several credit notes, Odoo can set them off against the wrong invoices.
-    async fn post(&self, goal: &Goal<'_>, sale_id: i64, draft: &mut Document) -> Result<bool, Failure> {
-        let noun = if draft.kind == Kind::Invoice { "invoice" } else { "credit note" };
-        let day = *draft.day.get_or_insert(self.options.sales.day(goal.delivery.now));
-        let is_locked = self.note_locked_period(sale_id, Journal::Sales, noun, day).await?;
+    async fn post(
+        &self,
+        goal: &Goal<'_>,
+        sale_id: i64,
+        draft: &mut Document,
+    ) -> Result<bool, Failure> {
+        let noun = if draft.kind == Kind::Invoice {
+            "invoice"
+        } else {
+            "credit note"
+        };
+        let day = *draft
+            .day
+            .get_or_insert(self.options.sales.day(goal.delivery.now));
+        let is_locked = self
+            .note_locked_period(sale_id, Journal::Sales, noun, day)
+            .await?;
         // A draft without a date gets today's, in this time zone.
         let post = json!({"ids": [draft.id], "context": {"tz": self.options.sales.zone().name()}});
-        accepted(self.post_draft(DOCUMENT, &post).await?, &format!("post the {noun}"))?;
+        accepted(
+            self.post_draft(DOCUMENT, &post).await?,
+            &format!("post the {noun}"),
+        )?;
         draft.status = Status::Posted;
         Ok(is_locked)
     }
@@ -111,7 +191,10 @@ impl Session<'_> {
 
 /// What invoices less credit notes lack of the net sale, drafts included. Unknown without a total.
 fn shortfall(goal: &Goal<'_>, books: &Books) -> Option<Decimal> {
-    let booked: Decimal = books.counted().map(|document| document.sign() * document.total).sum();
+    let booked: Decimal = books
+        .counted()
+        .map(|document| document.sign() * document.total)
+        .sum();
     Some(goal.ledger.balance().net_sale()? - booked)
 }
 
@@ -129,7 +212,8 @@ fn is_of_wizard(document: &Document) -> bool {
 /// Whether staff have reset, cancelled or reversed an invoice. The next one is then theirs to make and post.
 fn is_taken_over(books: &Books) -> bool {
     books.0.iter().any(|document| {
-        let reverses_goods = document.counts() && document.rows.iter().any(|row| !row.sale_lines.is_empty());
+        let reverses_goods =
+            document.counts() && document.rows.iter().any(|row| !row.sale_lines.is_empty());
         if is_of_wizard(document) {
             document.was_posted && document.status != Status::Posted
         } else {
@@ -144,7 +228,12 @@ fn credits_deleted_refund(goal: &Goal<'_>, books: &Books) -> bool {
         Kind::Refund(refund_id) => goal.ledger.refund(refund_id).is_none(),
         other => *other == Kind::Reversal,
     };
-    books.counted().filter(counts).map(|document| document.sign() * document.total).sum::<Decimal>() < Decimal::ZERO
+    books
+        .counted()
+        .filter(counts)
+        .map(|document| document.sign() * document.total)
+        .sum::<Decimal>()
+        < Decimal::ZERO
 }
 
 fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
@@ -154,7 +243,8 @@ fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
     let are_goods_final = has_shipped(ledger)
         && !ledger.has_unsettled_return()
         && (ledger.has_nothing_open() || ledger.balance().is_refunded_in_full());
-    let is_ready = |line: &SaleLine| line.billable >= line.qty || (line.stock.is_some() && are_goods_final);
+    let is_ready =
+        |line: &SaleLine| line.billable >= line.qty || (line.stock.is_some() && are_goods_final);
     if credits_deleted_refund(goal, books) || !sale.lines.iter().all(is_ready) {
         return false;
     }
@@ -163,7 +253,11 @@ fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
         return sale.lines.iter().any(|line| offered(line) > Decimal::ZERO);
     }
     // An invoice of staff need not be linked to the sale's lines, so the amounts decide.
-    let value: Decimal = sale.lines.iter().map(|line| offered(line) * line.price.discounted()).sum();
+    let value: Decimal = sale
+        .lines
+        .iter()
+        .map(|line| offered(line) * line.price.discounted())
+        .sum();
     match shortfall(goal, books) {
         Some(amount) if amount > goal.tolerance() => value > goal.tolerance(),
         Some(amount) => amount < -goal.tolerance() && value < -goal.tolerance(),
@@ -173,13 +267,24 @@ fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
 
 /// The place of a draft of ours that posted invoices cover.
 fn next_credit_note(goal: &Goal<'_>, settlement: &Settlement, books: &Books) -> Option<usize> {
-    books.invoices().find(|invoice| invoice.status == Status::Posted)?;
-    let posted = books.counted().filter(|document| document.status == Status::Posted);
-    let covered: Decimal = posted.map(|document| document.sign() * document.total).sum();
+    books
+        .invoices()
+        .find(|invoice| invoice.status == Status::Posted)?;
+    let posted = books
+        .counted()
+        .filter(|document| document.status == Status::Posted);
+    let covered: Decimal = posted
+        .map(|document| document.sign() * document.total)
+        .sum();
     let is_ours = |note: &Document| match &note.kind {
-        Kind::Refund(refund_id) => settlement.invoices || settlement.credit_notes.contains(refund_id),
+        Kind::Refund(refund_id) => {
+            settlement.invoices || settlement.credit_notes.contains(refund_id)
+        }
         Kind::Correction => settlement.invoices,
         Kind::Invoice | Kind::Reversal | Kind::Manual => false,
     };
-    books.0.iter().position(|note| is_new(note) && is_ours(note) && note.total <= covered + goal.tolerance())
+    books
+        .0
+        .iter()
+        .position(|note| is_new(note) && is_ours(note) && note.total <= covered + goal.tolerance())
 }

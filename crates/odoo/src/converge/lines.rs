@@ -27,7 +27,13 @@ impl Session<'_> {
         let known = problems.0.len();
         let mut has_prices_of_staff = false;
         // New lines first: Odoo cancels a delivery that is empty for a moment.
-        if goal.covers_all_lines() || goal.order.items.iter().any(|line| is_refunded_and_missing(goal, sale, line)) {
+        if goal.covers_all_lines()
+            || goal
+                .order
+                .items
+                .iter()
+                .any(|line| is_refunded_and_missing(goal, sale, line))
+        {
             let written = self.write_content(goal, sale, problems).await;
             has_prices_of_staff = problems.catch(written)? == Some(true);
         }
@@ -38,7 +44,9 @@ impl Session<'_> {
         // Any other problem explains a different total, and so does a change by staff.
         let is_explained = problems.0.len() > known
             || has_prices_of_staff
-            || positions.iter().any(|position| difference(position).is_some());
+            || positions
+                .iter()
+                .any(|position| difference(position).is_some());
         if goal.covers_all_lines() && !is_explained {
             problems.catch(self.match_total(goal, sale, &positions).await)?;
         }
@@ -47,19 +55,39 @@ impl Session<'_> {
 
     /// Adds the missing lines, and corrects the texts, prices and taxes of the others. Returns
     /// whether it has kept a price that is not the order's.
-    async fn write_content(&self, goal: &Goal<'_>, sale: &mut Sale, problems: &mut Problems) -> Result<bool, Failure> {
+    async fn write_content(
+        &self,
+        goal: &Goal<'_>,
+        sale: &mut Sale,
+        problems: &mut Problems,
+    ) -> Result<bool, Failure> {
         let order = &goal.order;
         let master_data = self.master_data(goal, sale, order).await?;
-        let rows: Vec<_> = order.items.iter().map(master_data.mapping(order, self.options).line_mapper()?).collect();
+        let rows: Vec<_> = order
+            .items
+            .iter()
+            .map(master_data.mapping(order, self.options).line_mapper()?)
+            .collect();
         let mut added = Vec::new();
         let mut updates = Vec::new();
         let mut has_kept_price = false;
-        for (place, ((line, sold), row)) in order.items.iter().zip(self.pair(order, sale)).zip(rows).enumerate() {
-            let is_meant = goal.covers_all_lines() || (sold.is_none() && is_refunded_and_missing(goal, sale, line));
+        for (place, ((line, sold), row)) in order
+            .items
+            .iter()
+            .zip(self.pair(order, sale))
+            .zip(rows)
+            .enumerate()
+        {
+            let is_meant = goal.covers_all_lines()
+                || (sold.is_none() && is_refunded_and_missing(goal, sale, line));
             if !is_meant {
                 continue;
             }
-            let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str());
+            let name = line
+                .name
+                .as_deref()
+                .or(line.sku.as_deref())
+                .unwrap_or(line.kind.as_str());
             match (sold, row.map(as_own_row)) {
                 (Some(sold), _) if self.is_other_product(line, sold) => problems.add(format!(
                     "'{name}' is now another product or variant than the sale's '{}'; instead of changing the sale, \
@@ -102,7 +130,12 @@ impl Session<'_> {
     fn new_line_id(&self, goal: &Goal<'_>, line: &OrderLine, place: usize) -> ExternalId {
         match &line.line_id {
             Some(line_id) => self.line_id(&goal.delivery.reference, line_id),
-            None => ExternalId::of(&[self.tenant, ADDED_LINE, &goal.delivery.message_id, &place.to_string()]),
+            None => ExternalId::of(&[
+                self.tenant,
+                ADDED_LINE,
+                &goal.delivery.message_id,
+                &place.to_string(),
+            ]),
         }
     }
 
@@ -117,15 +150,24 @@ impl Session<'_> {
         sale: &mut Sale,
         resumes: bool,
     ) -> Result<(), Failure> {
-        let waits = goal.ledger.stop().is_some() && sale.is_stopped() && sale.open_deliveries().is_empty();
+        let waits =
+            goal.ledger.stop().is_some() && sale.is_stopped() && sale.open_deliveries().is_empty();
         let delivers = sale.is_confirmed() && !waits;
         let mut to_deliver = Vec::new();
         let mut to_invoice = Vec::new();
-        for position in self.positions(goal, sale).await?.iter().filter(|position| position.is_followed || resumes) {
+        for position in self
+            .positions(goal, sale)
+            .await?
+            .iter()
+            .filter(|position| position.is_followed || resumes)
+        {
             let sold = position.sold;
             let open = position.open(resumes);
             let mut written = sold.qty;
-            if let Some(stock) = sold.stock.filter(|stock| delivers && stock.open != Some(open)) {
+            if let Some(stock) = sold
+                .stock
+                .filter(|stock| delivers && stock.open != Some(open))
+            {
                 // Odoo already counts an announced return as received.
                 written = stock.kept + (open - stock.returning).max(Decimal::ZERO);
                 to_deliver.push((written < sold.qty, with_quantity(sold, written)));
@@ -145,7 +187,8 @@ impl Session<'_> {
                 self.forget_printing(sale).await?;
             }
             self.write_lines(sale.id, &to_deliver, json!({})).await?;
-            self.write_lines(sale.id, &to_invoice, json!({"skip_procurement": true})).await
+            self.write_lines(sale.id, &to_invoice, json!({"skip_procurement": true}))
+                .await
         };
         self.while_unlocked(sale.id, write).await?;
         self.refresh(goal, sale).await
@@ -156,19 +199,38 @@ impl Session<'_> {
         let mut printed = sale.open_deliveries();
         printed.retain(|delivery| delivery.record.get("printed") == Some(&Json::Bool(true)));
         let ids: Vec<i64> = printed.iter().map(|delivery| delivery.id).collect();
-        self.write(PICKING, &ids, json!({"printed": false}), "change the printed delivery").await
+        self.write(
+            PICKING,
+            &ids,
+            json!({"printed": false}),
+            "change the printed delivery",
+        )
+        .await
     }
 
-    async fn write_lines(&self, sale_id: i64, commands: &[Value], context: Value) -> Result<(), Failure> {
+    async fn write_lines(
+        &self,
+        sale_id: i64,
+        commands: &[Value],
+        context: Value,
+    ) -> Result<(), Failure> {
         if commands.is_empty() {
             return Ok(());
         }
         let write = json!({"ids": [sale_id], "vals": {"order_line": commands}, "context": context});
-        accepted(self.api.call(SALE, "write", &write).await?, "change the sale's lines, so compare them with the order")
+        accepted(
+            self.api.call(SALE, "write", &write).await?,
+            "change the sale's lines, so compare them with the order",
+        )
     }
 
     /// Verifies the total of the order's lines, and adds a rounding line if only that is missing.
-    async fn match_total(&self, goal: &Goal<'_>, sale: &Sale, positions: &[Position<'_>]) -> Result<(), Failure> {
+    async fn match_total(
+        &self,
+        goal: &Goal<'_>,
+        sale: &Sale,
+        positions: &[Position<'_>],
+    ) -> Result<(), Failure> {
         let order = &goal.order;
         let lacks = |position: &Position<'_>| match position.line {
             Some(_) => position.value(position.ordered - position.sold.qty),
@@ -195,20 +257,35 @@ impl Session<'_> {
             ))
         };
         let remainder = comparison::rounding(&totals, order).map_err(differs)?;
-        let Some(remainder) = remainder.filter(|_| is_exact) else { return Ok(()) };
+        let Some(remainder) = remainder.filter(|_| is_exact) else {
+            return Ok(());
+        };
         let name = format!("sale ({})", sale.name());
         let reference = format!("{} {}", goal.delivery.reference, goal.delivery.message_id);
         let rounding = comparison::rounding_line(order, remainder);
-        self.while_unlocked(sale.id, self.add_rounding(SALE, sale.id, &name, &reference, &rounding)).await
+        self.while_unlocked(
+            sale.id,
+            self.add_rounding(SALE, sale.id, &name, &reference, &rounding),
+        )
+        .await
     }
 }
 
 /// Whether the message's refund names goods that the sale certainly lacks, as when it overtakes the
 /// amendment that adds them. Its credit note needs the line to link to.
 fn is_refunded_and_missing(goal: &Goal<'_>, sale: &Sale, line: &OrderLine) -> bool {
-    let Some((entry, line_id)) = goal.own_credit().zip(line.line_id.as_ref()) else { return false };
-    let is_refunded = entry.split.items.iter().any(|item| item.line_id == *line_id && !item.qty.is_zero());
-    let has_line_ids = sale.lines.iter().any(|sold| matches!(sold.origin, Origin::Line(_)));
+    let Some((entry, line_id)) = goal.own_credit().zip(line.line_id.as_ref()) else {
+        return false;
+    };
+    let is_refunded = entry
+        .split
+        .items
+        .iter()
+        .any(|item| item.line_id == *line_id && !item.qty.is_zero());
+    let has_line_ids = sale
+        .lines
+        .iter()
+        .any(|sold| matches!(sold.origin, Origin::Line(_)));
     let origin = Origin::Line(line_id.clone());
     is_refunded && has_line_ids && sale.lines.iter().all(|sold| sold.origin != origin)
 }
@@ -218,7 +295,10 @@ pub(super) fn difference(position: &Position<'_>) -> Option<String> {
     let name = position.sold.title();
     if position.is_struck {
         let due = (position.ordered - position.taken_off()).normalize();
-        return Some(format!("the sale has {} of '{name}' and the order {due}", position.sold.qty));
+        return Some(format!(
+            "the sale has {} of '{name}' and the order {due}",
+            position.sold.qty
+        ));
     }
     let stock = position.sold.stock.filter(|_| position.is_followed)?;
     if stock.kept > position.ordered {
@@ -229,7 +309,9 @@ pub(super) fn difference(position: &Position<'_>) -> Option<String> {
     }
     let due = position.open(true).normalize();
     let open = stock.open.filter(|open| *open > due)?;
-    Some(format!("the open delivery has {open} of '{name}', and only {due} are to ship; lower it by hand"))
+    Some(format!(
+        "the open delivery has {open} of '{name}', and only {due} are to ship; lower it by hand"
+    ))
 }
 
 /// Odoo's command to set a line's quantity. It repeats price and discount, which Odoo would

@@ -20,7 +20,16 @@ use crate::period::Journal;
 use crate::unassigned::SalePayout;
 use crate::{Session, linked_id, state};
 
-const FIELDS: &[&str] = &["state", "payment_type", "amount", "journal_id", "partner_id", "move_id", "memo", "date"];
+const FIELDS: &[&str] = &[
+    "state",
+    "payment_type",
+    "amount",
+    "journal_id",
+    "partner_id",
+    "move_id",
+    "memo",
+    "date",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Role {
@@ -104,7 +113,15 @@ impl Session<'_> {
             let duplicates = self.possible_duplicates(&payout, sale, &payments).await?;
             checked.push((payout, duplicates));
         }
-        for (Payout { refund, against, amount }, duplicates) in checked {
+        for (
+            Payout {
+                refund,
+                against,
+                amount,
+            },
+            duplicates,
+        ) in checked
+        {
             let name = payout_name(refund);
             if !duplicates.is_empty() {
                 problems.add(format!(
@@ -119,11 +136,30 @@ impl Session<'_> {
             }
             let refund_id = refund.id.as_deref().unwrap_or_default();
             let journal = against.journal;
-            let id =
-                ExternalId::of(&[self.tenant, "payout", &goal.delivery.reference, refund_id, &journal.to_string()]);
-            let booking = Booking { journal, name, amount, day: self.refund_day(goal, sale, refund) };
-            is_locked |= self.note_locked_period(sale.id, Journal::Payments, "payout", booking.day).await?;
-            self.book(&sale.record, against.partner, Direction::Outbound, &id, &booking).await?;
+            let id = ExternalId::of(&[
+                self.tenant,
+                "payout",
+                &goal.delivery.reference,
+                refund_id,
+                &journal.to_string(),
+            ]);
+            let booking = Booking {
+                journal,
+                name,
+                amount,
+                day: self.refund_day(goal, sale, refund),
+            };
+            is_locked |= self
+                .note_locked_period(sale.id, Journal::Payments, "payout", booking.day)
+                .await?;
+            self.book(
+                &sale.record,
+                against.partner,
+                Direction::Outbound,
+                &id,
+                &booking,
+            )
+            .await?;
         }
         Ok(is_locked)
     }
@@ -137,10 +173,23 @@ impl Session<'_> {
     ) -> Result<Vec<String>, Failure> {
         let paid_on = payments.iter().filter_map(|payment| payment.day).min();
         // The payer can be one contact of a company.
-        let payer = json!([["id", "=", payout.against.partner], ["active", "in", [true, false]]]);
-        let payer = self.api.search("res.partner", payer, &["commercial_partner_id"]).await?;
-        let customer = payer.first().and_then(|payer| linked_id(payer, "commercial_partner_id"));
-        let payout = SalePayout { sale: sale.name(), customer, amount: payout.amount, paid_on };
+        let payer = json!([
+            ["id", "=", payout.against.partner],
+            ["active", "in", [true, false]]
+        ]);
+        let payer = self
+            .api
+            .search("res.partner", payer, &["commercial_partner_id"])
+            .await?;
+        let customer = payer
+            .first()
+            .and_then(|payer| linked_id(payer, "commercial_partner_id"));
+        let payout = SalePayout {
+            sale: sale.name(),
+            customer,
+            amount: payout.amount,
+            paid_on,
+        };
         let mut unassigned = self.unassigned_bookings(&[payout]).await?;
         unassigned.retain(|found| match found.payment {
             Some(id) => payments.iter().all(|known| known.id != Some(id)),
@@ -157,13 +206,19 @@ impl Session<'_> {
         problems: &mut Problems,
     ) -> Result<(), Failure> {
         // Without a journal nothing is paid out, and the API user need not see payments.
-        let Some(refund_id) = goal.refund_id().filter(|_| !self.options.sales.journals.is_empty()) else {
+        let Some(refund_id) = goal
+            .refund_id()
+            .filter(|_| !self.options.sales.journals.is_empty())
+        else {
             return Ok(());
         };
         let payments = self.read_payments(goal, sale).await?;
-        let own = posted(&payments, |payment| payment.role == Role::Payout(refund_id.to_owned()));
+        let own = posted(&payments, |payment| {
+            payment.role == Role::Payout(refund_id.to_owned())
+        });
         let refunded: Decimal = goal.ledger.refunds.iter().map(returned).sum();
-        let surplus = own.min(posted(&payments, |payment| payment.role != Role::Received) - refunded);
+        let surplus =
+            own.min(posted(&payments, |payment| payment.role != Role::Received) - refunded);
         if surplus > Decimal::ZERO {
             problems.add(format!(
                 "{surplus:.digits$} {} of the deleted refund are booked as paid out; if the customer has not got them, \
@@ -176,7 +231,11 @@ impl Session<'_> {
     }
 
     /// Our payments of the sale, and the payouts of staff that name it or are matched with its items.
-    pub(super) async fn read_payments(&self, goal: &Goal<'_>, sale: &Sale) -> Result<Vec<Payment>, Failure> {
+    pub(super) async fn read_payments(
+        &self,
+        goal: &Goal<'_>,
+        sale: &Sale,
+    ) -> Result<Vec<Payment>, Failure> {
         const MATCHED: &str = "move_id.line_ids.matched_credit_ids.credit_move_id.move_id";
         let documents: Vec<i64> = sale.books.counted().map(|document| document.id).collect();
         let names_sale = memo(&sale.record, "%");
@@ -186,20 +245,28 @@ impl Session<'_> {
             "|",
             ["memo", "=like", names_sale],
             ["memo", "=", sale.name()],
-            [MATCHED, "any", ["|", ["id", "in", documents], ["ref", "=like", names_sale]]],
+            [
+                MATCHED,
+                "any",
+                ["|", ["id", "in", documents], ["ref", "=like", names_sale]]
+            ],
         ]);
         let mut records = self.api.search(PAYMENT, domain, FIELDS).await?;
         records.sort_by_key(|record| value::id(record, &["id"]));
         let names = self.names_of(PAYMENT, &ids(&records)).await?;
         let mut reset = Vec::new();
         if records.iter().any(|record| state(record) == "draft") {
-            let was_posted = json!([["id", "in", ids(&records)], ["move_id.posted_before", "=", true]]);
+            let was_posted = json!([
+                ["id", "in", ids(&records)],
+                ["move_id.posted_before", "=", true]
+            ]);
             reset = ids(&self.api.search(PAYMENT, was_posted, &["id"]).await?);
         }
         let payment = |record: &Json| {
             let id = value::id(record, &["id"])?;
             let name = names.text(&id.to_string()).unwrap_or_default();
-            let part = |kind| ExternalId::part_after(name, &[self.tenant, kind, &goal.delivery.reference]);
+            let part =
+                |kind| ExternalId::part_after(name, &[self.tenant, kind, &goal.delivery.reference]);
             let role = match part("payout") {
                 Some(refund_id) => Role::Payout(refund_id),
                 None if part("payment").is_some() => Role::Received,
@@ -207,9 +274,14 @@ impl Session<'_> {
                 None if record.text("payment_type") != Some("outbound") => return None,
                 None => {
                     let text = record.text("memo").unwrap_or_default();
-                    let refund =
-                        goal.ledger.refunds.iter().find(|entry| memo(&sale.record, &payout_name(entry)) == text);
-                    refund.and_then(|entry| entry.id.clone()).map_or(Role::Manual, Role::Payout)
+                    let refund = goal
+                        .ledger
+                        .refunds
+                        .iter()
+                        .find(|entry| memo(&sale.record, &payout_name(entry)) == text);
+                    refund
+                        .and_then(|entry| entry.id.clone())
+                        .map_or(Role::Manual, Role::Payout)
                 }
             };
             let status = match state(record) {
@@ -231,7 +303,9 @@ impl Session<'_> {
         };
         let mut payments: Vec<Payment> = records.iter().filter_map(payment).collect();
         if !goal.ledger.refunds.is_empty() {
-            let outflows = self.read_outflows(sale, &journal_entries(sale, &payments)).await?;
+            let outflows = self
+                .read_outflows(sale, &journal_entries(sale, &payments))
+                .await?;
             add_outflows(&mut payments, outflows);
         }
         Ok(payments)
@@ -241,34 +315,56 @@ impl Session<'_> {
 /// The ids of the journal entries of a sale's documents and payments.
 pub(super) fn journal_entries(sale: &Sale, payments: &[Payment]) -> Vec<i64> {
     let documents = sale.books.counted().map(|document| document.id);
-    documents.chain(payments.iter().filter_map(|payment| payment.entry)).collect()
+    documents
+        .chain(payments.iter().filter_map(|payment| payment.entry))
+        .collect()
 }
 
 /// Adds outflows as payouts of staff, except those with which the bank only confirms a payout.
 fn add_outflows(payments: &mut Vec<Payment>, mut outflows: Vec<Outflow>) {
-    for payout in payments.iter().filter(|payment| payment.role != Role::Received && payment.status == Status::Posted) {
+    for payout in payments
+        .iter()
+        .filter(|payment| payment.role != Role::Received && payment.status == Status::Posted)
+    {
         // Since Odoo 18 a payment can leave the journal entry to its statement line.
-        let confirms = |one: &Outflow| one.amount == payout.amount && (one.is_in_suspense || payout.entry.is_none());
+        let confirms = |one: &Outflow| {
+            one.amount == payout.amount && (one.is_in_suspense || payout.entry.is_none())
+        };
         if let Some(place) = outflows.iter().position(confirms) {
             outflows.remove(place);
         }
     }
-    payments.extend(outflows.into_iter().map(|Outflow { item, journal, amount, .. }| Payment {
-        id: None,
-        day: None,
-        role: Role::Manual,
-        status: Status::Posted,
-        amount,
-        journal,
-        partner: None,
-        entry: None,
-        item: Some(item),
-    }));
+    payments.extend(outflows.into_iter().map(
+        |Outflow {
+             item,
+             journal,
+             amount,
+             ..
+         }| Payment {
+            id: None,
+            day: None,
+            role: Role::Manual,
+            status: Status::Posted,
+            amount,
+            journal,
+            partner: None,
+            entry: None,
+            item: Some(item),
+        },
+    ));
 }
 
 /// What follows the sale's number in the memo of a refund's payout.
 fn payout_name(entry: &RefundEntry) -> String {
-    format!("refund {}", entry.refund.external_refund_id.as_deref().or(entry.id.as_deref()).unwrap_or_default())
+    format!(
+        "refund {}",
+        entry
+            .refund
+            .external_refund_id
+            .as_deref()
+            .or(entry.id.as_deref())
+            .unwrap_or_default()
+    )
 }
 
 /// The money that a refund has moved.
@@ -277,7 +373,9 @@ fn returned(entry: &RefundEntry) -> Decimal {
 }
 
 fn posted(payments: &[Payment], is_meant: impl Fn(&Payment) -> bool) -> Decimal {
-    let posted = payments.iter().filter(|payment| payment.status == Status::Posted && is_meant(payment));
+    let posted = payments
+        .iter()
+        .filter(|payment| payment.status == Status::Posted && is_meant(payment));
     posted.map(|payment| payment.amount).sum()
 }
 
@@ -288,21 +386,30 @@ fn is_payout_of(payment: &Payment, refund: &RefundEntry) -> bool {
 /// How much of the refunds' own payouts staff have booked as well. Odoo offers to pay a credit note
 /// from its posting until we have matched it.
 fn repeated_by_staff(refunds: &[RefundEntry], payments: &[Payment]) -> Decimal {
-    let own = posted(payments, |payment| refunds.iter().any(|refund| is_payout_of(payment, refund)));
+    let own = posted(payments, |payment| {
+        refunds.iter().any(|refund| is_payout_of(payment, refund))
+    });
     let manual = posted(payments, |payment| payment.role == Role::Manual);
     let refunded: Decimal = refunds.iter().map(returned).sum();
     (own + manual - refunded).clamp(Decimal::ZERO, own.min(manual))
 }
 
 /// The payouts that the refunds with these ids lack. One that staff have cancelled is not made again.
-fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a [Payment]) -> Plan<'a> {
+fn missing<'a>(
+    refunds: &'a [RefundEntry],
+    refund_ids: &[String],
+    payments: &'a [Payment],
+) -> Plan<'a> {
     let is_ours = |refund: &RefundEntry| {
         refund.id.as_ref().is_some_and(|id| refund_ids.contains(id))
-            && !payments.iter().any(|payment| is_payout_of(payment, refund) && payment.status == Status::Cancelled)
+            && !payments
+                .iter()
+                .any(|payment| is_payout_of(payment, refund) && payment.status == Status::Cancelled)
     };
     // Payouts of staff and of deleted refunds count first for the refunds that are left to staff.
     let mut spare = posted(payments, |payment| {
-        payment.role != Role::Received && !refunds.iter().any(|refund| is_payout_of(payment, refund))
+        payment.role != Role::Received
+            && !refunds.iter().any(|refund| is_payout_of(payment, refund))
     });
     let mut refunds: Vec<&RefundEntry> = refunds.iter().collect();
     refunds.sort_by_key(|refund| is_ours(refund));
@@ -312,20 +419,32 @@ fn missing<'a>(refunds: &'a [RefundEntry], refund_ids: &[String], payments: &'a 
     let mut uncovered = Vec::new();
     let mut payouts: Vec<Payout<'_>> = Vec::new();
     for refund in refunds {
-        let unpaid = (returned(refund) - posted(payments, |payment| is_payout_of(payment, refund))).max(Decimal::ZERO);
+        let unpaid = (returned(refund) - posted(payments, |payment| is_payout_of(payment, refund)))
+            .max(Decimal::ZERO);
         let covered = unpaid.min(spare);
         spare -= covered;
         let mut rest = unpaid - covered;
-        for against in payments.iter().filter(|payment| payment.role == Role::Received) {
+        for against in payments
+            .iter()
+            .filter(|payment| payment.role == Role::Received)
+        {
             let is_in_journal = |payment: &Payment| payment.journal == against.journal;
-            let planned = payouts.iter().filter(|payout| is_in_journal(payout.against));
-            let left = posted(payments, |payment| is_in_journal(payment) && payment.role == Role::Received)
-                - posted(payments, |payment| is_in_journal(payment) && payment.role != Role::Received)
-                - planned.map(|payout| payout.amount).sum::<Decimal>();
+            let planned = payouts
+                .iter()
+                .filter(|payout| is_in_journal(payout.against));
+            let left = posted(payments, |payment| {
+                is_in_journal(payment) && payment.role == Role::Received
+            }) - posted(payments, |payment| {
+                is_in_journal(payment) && payment.role != Role::Received
+            }) - planned.map(|payout| payout.amount).sum::<Decimal>();
             let amount = rest.min(left);
             if amount > Decimal::ZERO {
                 rest -= amount;
-                payouts.push(Payout { refund, against, amount });
+                payouts.push(Payout {
+                    refund,
+                    against,
+                    amount,
+                });
             }
         }
         if rest > Decimal::ZERO && has_received && is_ours(refund) {
@@ -363,14 +482,23 @@ mod tests {
 
     /// The amounts and journals for a refund of 40, of which 10 moved no money. Staff have an older one of 20.
     fn plan(payments: &[Payment]) -> Vec<String> {
-        let refunds = [("old", "20", "0"), ("new", "40", "10")].map(|(id, amount, waived)| RefundEntry {
-            id: Some(id.to_owned()),
-            refund: body(&json!({"orderId": "o", "amount": amount, "currency": "EUR"})),
-            split: body(&json!({"repaid": "0", "waived": waived})),
-        });
+        let refunds =
+            [("old", "20", "0"), ("new", "40", "10")].map(|(id, amount, waived)| RefundEntry {
+                id: Some(id.to_owned()),
+                refund: body(&json!({"orderId": "o", "amount": amount, "currency": "EUR"})),
+                split: body(&json!({"repaid": "0", "waived": waived})),
+            });
         let Plan { payouts, uncovered } = missing(&refunds, &["new".to_owned()], payments);
-        let payouts = payouts.iter().map(|payout| format!("{} from {}", payout.amount, payout.against.journal));
-        payouts.chain(uncovered.iter().map(|(_, amount)| format!("{amount} uncovered"))).collect()
+        let payouts = payouts
+            .iter()
+            .map(|payout| format!("{} from {}", payout.amount, payout.against.journal));
+        payouts
+            .chain(
+                uncovered
+                    .iter()
+                    .map(|(_, amount)| format!("{amount} uncovered")),
+            )
+            .collect()
     }
 
     #[test]
@@ -378,7 +506,10 @@ mod tests {
         assert_eq!(plan(&[]), [""; 0]);
         assert_eq!(plan(&[payment(Role::Received, 100, 1)]), ["30 from 1"]);
         assert_eq!(
-            plan(&[payment(Role::Received, 25, 1), payment(Role::Received, 9, 2)]),
+            plan(&[
+                payment(Role::Received, 25, 1),
+                payment(Role::Received, 9, 2)
+            ]),
             ["5 from 1", "9 from 2", "16 uncovered"]
         );
         assert_eq!(plan(&[payment(Role::Received, 15, 1)]), ["30 uncovered"]);
@@ -387,8 +518,22 @@ mod tests {
     #[test]
     fn a_statement_line_counts_unless_it_confirms_a_payout() {
         let after = |amount: i64, is_in_suspense, entry| {
-            let mut payments = vec![payment(Role::Received, 100, 1), Payment { entry, ..payment(Role::Manual, 20, 1) }];
-            add_outflows(&mut payments, vec![Outflow { item: 1, journal: 1, amount: amount.into(), is_in_suspense }]);
+            let mut payments = vec![
+                payment(Role::Received, 100, 1),
+                Payment {
+                    entry,
+                    ..payment(Role::Manual, 20, 1)
+                },
+            ];
+            add_outflows(
+                &mut payments,
+                vec![Outflow {
+                    item: 1,
+                    journal: 1,
+                    amount: amount.into(),
+                    is_in_suspense,
+                }],
+            );
             plan(&payments)
         };
         assert_eq!(after(30, true, Some(1)), [""; 0]);
@@ -400,12 +545,18 @@ mod tests {
     #[test]
     fn a_refund_is_paid_out_once_whoever_has_booked_it() {
         let after = |payout| plan(&[payment(Role::Received, 100, 1), payout]);
-        let own = |status| Payment { status, ..payment(Role::Payout("new".to_owned()), 30, 1) };
+        let own = |status| Payment {
+            status,
+            ..payment(Role::Payout("new".to_owned()), 30, 1)
+        };
         assert_eq!(after(own(Status::Draft)), ["30 from 1"]);
         assert_eq!(after(own(Status::Posted)), [""; 0]);
         assert_eq!(after(own(Status::Cancelled)), [""; 0]);
         assert_eq!(after(payment(Role::Manual, 20, 1)), ["30 from 1"]);
         assert_eq!(after(payment(Role::Manual, 45, 2)), ["5 from 1"]);
-        assert_eq!(after(payment(Role::Payout("deleted".to_owned()), 50, 1)), [""; 0]);
+        assert_eq!(
+            after(payment(Role::Payout("deleted".to_owned()), 50, 1)),
+            [""; 0]
+        );
     }
 }

@@ -40,8 +40,12 @@ pub(super) struct Position<'a> {
 
 impl Position<'_> {
     fn qty_in<'i>(&self, items: impl IntoIterator<Item = &'i RefundedLine>) -> Decimal {
-        let Some(line) = self.line.filter(|line| line.kind == LineKind::Product) else { return Decimal::ZERO };
-        let own = items.into_iter().filter(|item| line.line_id.as_ref() == Some(&item.line_id));
+        let Some(line) = self.line.filter(|line| line.kind == LineKind::Product) else {
+            return Decimal::ZERO;
+        };
+        let own = items
+            .into_iter()
+            .filter(|item| line.line_id.as_ref() == Some(&item.line_id));
         self.converted(line, own.map(|item| item.qty).sum())
     }
 
@@ -56,17 +60,33 @@ impl Position<'_> {
         if self.sold.price.unit.is_zero() {
             return self.qty_in(&entry.split.items);
         }
-        let qty = self.qty_in(entry.split.items.iter().filter(|item| item.amount != Some(Decimal::ZERO)));
+        let qty = self.qty_in(
+            entry
+                .split
+                .items
+                .iter()
+                .filter(|item| item.amount != Some(Decimal::ZERO)),
+        );
         match self.books.note_of(entry) {
-            Some(note) => qty.min(note.qty_of(self.sold.id) + self.books.credited_by_staff(self.sold.id)),
+            Some(note) => {
+                qty.min(note.qty_of(self.sold.id) + self.books.credited_by_staff(self.sold.id))
+            }
             None if entry.id.is_some() => qty,
             None => Decimal::ZERO,
         }
     }
 
     pub(super) fn taken_off(&self) -> Decimal {
-        let linkable: Decimal = self.goal.ledger.refunds.iter().map(|entry| self.linkable(entry)).sum();
-        linkable.min(self.ordered - self.sold.kept()).max(Decimal::ZERO)
+        let linkable: Decimal = self
+            .goal
+            .ledger
+            .refunds
+            .iter()
+            .map(|entry| self.linkable(entry))
+            .sum();
+        linkable
+            .min(self.ordered - self.sold.kept())
+            .max(Decimal::ZERO)
     }
 
     /// The quantity that the line is to have, and that Odoo invoices by.
@@ -86,16 +106,26 @@ impl Position<'_> {
     /// Whether an earlier attempt has ended after the first of its two
     /// [writes](Session::write_quantities), and left the line with the quantity to deliver.
     fn is_half_written(&self) -> bool {
-        let Some(stock) = self.sold.stock.filter(|_| self.goal.delivery.number > 1) else { return false };
+        let Some(stock) = self.sold.stock.filter(|_| self.goal.delivery.number > 1) else {
+            return false;
+        };
         let open = self.goods(stock, self.ordered).open();
-        self.line.is_some() && self.sold.qty == stock.kept + (open - stock.returning).max(Decimal::ZERO)
+        self.line.is_some()
+            && self.sold.qty == stock.kept + (open - stock.returning).max(Decimal::ZERO)
     }
 
     fn goods(&self, stock: Stock, ordered: Decimal) -> Goods {
-        let credited_returns = |line| self.converted(line, self.goal.ledger.goods_of(line).credited_returns);
+        let credited_returns =
+            |line| self.converted(line, self.goal.ledger.goods_of(line).credited_returns);
         Goods {
             ordered,
-            credited: self.qty_in(self.goal.ledger.refunds.iter().flat_map(|entry| &entry.split.items)),
+            credited: self.qty_in(
+                self.goal
+                    .ledger
+                    .refunds
+                    .iter()
+                    .flat_map(|entry| &entry.split.items),
+            ),
             credited_returns: self.line.map(credited_returns).unwrap_or_default(),
             shipped: stock.shipped,
             returned: stock.shipped - stock.kept + stock.returning,
@@ -104,35 +134,61 @@ impl Position<'_> {
 
     /// Whether the line has less than refunds explain, and the amendment does not change its quantity.
     fn is_struck_by_staff(&self) -> bool {
-        let Some((line, previous)) = self.line.zip(self.goal.previous.as_ref()) else { return false };
-        let is_unchanged =
-            |old: &OrderLine| old.line_id == line.line_id && old.name == line.name && old.qty == line.qty;
+        let Some((line, previous)) = self.line.zip(self.goal.previous.as_ref()) else {
+            return false;
+        };
+        let is_unchanged = |old: &OrderLine| {
+            old.line_id == line.line_id && old.name == line.name && old.qty == line.qty
+        };
         // The credit note of a deleted refund explains it until that is withdrawn.
-        let notes =
-            self.books.0.iter().filter(|note| matches!(note.kind, Kind::Refund(_)) && note.status != Status::Cancelled);
+        let notes = self.books.0.iter().filter(|note| {
+            matches!(note.kind, Kind::Refund(_)) && note.status != Status::Cancelled
+        });
         let linked: Decimal = notes.map(|note| note.qty_of(self.sold.id)).sum();
-        previous.items.iter().any(is_unchanged) && self.sold.qty < self.ordered - linked.max(self.taken_off())
+        previous.items.iter().any(is_unchanged)
+            && self.sold.qty < self.ordered - linked.max(self.taken_off())
     }
 
     /// The quantity that the open deliveries are to hold. What staff have decided not to ship stays
     /// off them, unless the sale `resumes` after a stop or a cancellation.
     pub(super) fn open(&self, resumes: bool) -> Decimal {
-        let Some(stock) = self.sold.stock else { return Decimal::ZERO };
+        let Some(stock) = self.sold.stock else {
+            return Decimal::ZERO;
+        };
         let quantity = self.quantity();
         let goods = self.goods(stock, self.ordered.max(quantity + self.taken_off()));
-        let given_up = if stock.is_closed && !resumes { self.sold.qty - stock.shipped } else { Decimal::ZERO };
+        let given_up = if stock.is_closed && !resumes {
+            self.sold.qty - stock.shipped
+        } else {
+            Decimal::ZERO
+        };
         (goods.open().min(quantity - goods.kept()) - given_up.max(Decimal::ZERO)).max(Decimal::ZERO)
     }
 
     /// What Odoo will invoice for a quantity of the line, including tax.
     pub(super) fn value(&self, qty: Decimal) -> Decimal {
-        let ordered = |line: &OrderLine| self.goal.order.price_of(line, (qty * line.qty).checked_div(self.ordered)?);
+        let ordered = |line: &OrderLine| {
+            self.goal
+                .order
+                .price_of(line, (qty * line.qty).checked_div(self.ordered)?)
+        };
         // A removed line has no total any more, so take the tax from one of its documents.
         let as_booked = || {
-            let row = self.books.counted().flat_map(|document| document.rows_of(self.sold.id)).next()?;
-            Some(row.total.checked_div(row.qty * row.price.discounted())? * self.sold.price.discounted() * qty)
+            let row = self
+                .books
+                .counted()
+                .flat_map(|document| document.rows_of(self.sold.id))
+                .next()?;
+            Some(
+                row.total.checked_div(row.qty * row.price.discounted())?
+                    * self.sold.price.discounted()
+                    * qty,
+            )
         };
-        self.line.and_then(ordered).or_else(as_booked).unwrap_or_default()
+        self.line
+            .and_then(ordered)
+            .or_else(as_booked)
+            .unwrap_or_default()
     }
 }
 
@@ -161,42 +217,83 @@ impl MasterData {
 /// has one name for all sizes.
 fn has_other_choice(line: &OrderLine, sold_text: &str) -> bool {
     let is_sold = |option: &str| sold_text.lines().any(|sold| sold.trim() == option.trim());
-    line.variant_id.is_some() && attributes(line).is_some_and(|options| !options.lines().all(is_sold))
+    line.variant_id.is_some()
+        && attributes(line).is_some_and(|options| !options.lines().all(is_sold))
 }
 
 impl Session<'_> {
     /// The sale's line for each of the order's. Those without an external id are matched by product
     /// code and occurrence, or by name if the code has changed.
     pub(super) fn pair<'s>(&self, order: &Order, sale: &'s Sale) -> Vec<Option<&'s SaleLine>> {
-        let mut unnamed: Vec<&SaleLine> = sale.lines.iter().filter(|sold| sold.origin == Origin::Unknown).collect();
-        let codes: Vec<&str> = order.items.iter().filter_map(|line| self.options.sales.skus.code_of(line)).collect();
+        let mut unnamed: Vec<&SaleLine> = sale
+            .lines
+            .iter()
+            .filter(|sold| sold.origin == Origin::Unknown)
+            .collect();
+        let codes: Vec<&str> = order
+            .items
+            .iter()
+            .filter_map(|line| self.options.sales.skus.code_of(line))
+            .collect();
         let sold = |line: &OrderLine| {
             let origin = line.line_id.clone().map(Origin::Line);
-            sale.lines.iter().find(|sold| Some(&sold.origin) == origin.as_ref()).or_else(|| {
-                let code = self.options.sales.skus.code_of(line);
-                let by_code = unnamed.iter().position(|sold| code.is_some_and(|code| sold.has_code(code)));
-                let is_ordered = |sold: &SaleLine| codes.iter().any(|code| sold.has_code(code));
-                let name = line.name.as_deref().or(line.sku.as_deref());
-                let is_same = |title: &str| name.is_some_and(|name| has_name(title, name) && has_name(name, title));
-                let by_name = || unnamed.iter().position(|sold| is_same(sold.title()) && !is_ordered(sold));
-                by_code.or_else(by_name).map(|place| unnamed.remove(place))
-            })
+            sale.lines
+                .iter()
+                .find(|sold| Some(&sold.origin) == origin.as_ref())
+                .or_else(|| {
+                    let code = self.options.sales.skus.code_of(line);
+                    let by_code = unnamed
+                        .iter()
+                        .position(|sold| code.is_some_and(|code| sold.has_code(code)));
+                    let is_ordered = |sold: &SaleLine| codes.iter().any(|code| sold.has_code(code));
+                    let name = line.name.as_deref().or(line.sku.as_deref());
+                    let is_same = |title: &str| {
+                        name.is_some_and(|name| has_name(title, name) && has_name(name, title))
+                    };
+                    let by_name = || {
+                        unnamed
+                            .iter()
+                            .position(|sold| is_same(sold.title()) && !is_ordered(sold))
+                    };
+                    by_code.or_else(by_name).map(|place| unnamed.remove(place))
+                })
         };
         order.items.iter().map(sold).collect()
     }
 
     /// Whether a line now sells something else. Another code alone is a renamed product.
     pub(super) fn is_other_product(&self, line: &OrderLine, sold: &SaleLine) -> bool {
-        let has_other_code = self.options.sales.skus.code_of(line).is_some_and(|code| !sold.has_code(code));
-        let has_other_name = line.name.as_ref().or(line.sku.as_ref()).is_some_and(|name| !has_name(&sold.text, name));
-        line.kind == LineKind::Product && has_other_code && (has_other_name || has_other_choice(line, &sold.text))
+        let has_other_code = self
+            .options
+            .sales
+            .skus
+            .code_of(line)
+            .is_some_and(|code| !sold.has_code(code));
+        let has_other_name = line
+            .name
+            .as_ref()
+            .or(line.sku.as_ref())
+            .is_some_and(|name| !has_name(&sold.text, name));
+        line.kind == LineKind::Product
+            && has_other_code
+            && (has_other_name || has_other_choice(line, &sold.text))
     }
 
     /// `order` is the goal's, or a credit note for it.
-    pub(super) async fn master_data(&self, goal: &Goal<'_>, sale: &Sale, order: &Order) -> Result<MasterData, Failure> {
+    pub(super) async fn master_data(
+        &self,
+        goal: &Goal<'_>,
+        sale: &Sale,
+        order: &Order,
+    ) -> Result<MasterData, Failure> {
         let mut products = catalogue::products(&self.api, order, self.options).await?;
         let mut roles = self.bundle_roles(order, &products).await?;
-        let pairs: Vec<_> = goal.order.items.iter().zip(self.pair(&goal.order, sale)).collect();
+        let pairs: Vec<_> = goal
+            .order
+            .items
+            .iter()
+            .zip(self.pair(&goal.order, sale))
+            .collect();
         for &(line, sold) in &pairs {
             let Some(sold) = sold else { continue };
             let code = self.options.sales.skus.code_of(line).map(str::to_owned);
@@ -216,21 +313,43 @@ impl Session<'_> {
             }
         }
         let units = Units::fetch(&self.api, order, &products, self.options).await?;
-        Ok(MasterData { products, roles, units, catalogue: Catalogue::fetch(&self.api).await? })
+        Ok(MasterData {
+            products,
+            roles,
+            units,
+            catalogue: Catalogue::fetch(&self.api).await?,
+        })
     }
 
     /// A position for each line of the sale.
-    pub(super) async fn positions<'a>(&self, goal: &'a Goal<'a>, sale: &'a Sale) -> Result<Vec<Position<'a>>, Failure> {
-        let products = sale.lines.iter().map(|sold| (sold.id.to_string(), vec![sold.product.clone()])).collect();
+    pub(super) async fn positions<'a>(
+        &self,
+        goal: &'a Goal<'a>,
+        sale: &'a Sale,
+    ) -> Result<Vec<Position<'a>>, Failure> {
+        let products = sale
+            .lines
+            .iter()
+            .map(|sold| (sold.id.to_string(), vec![sold.product.clone()]))
+            .collect();
         let units = Units::fetch(&self.api, &goal.order, &products, self.options).await?;
         let paired = self.pair(&goal.order, sale);
-        let paired_before = goal.previous.as_ref().map(|previous| self.pair(previous, sale)).unwrap_or_default();
+        let paired_before = goal
+            .previous
+            .as_ref()
+            .map(|previous| self.pair(previous, sale))
+            .unwrap_or_default();
         let position = |sold: &'a SaleLine| {
             let is_it = |other: &Option<&SaleLine>| other.is_some_and(|other| other.id == sold.id);
-            let line = paired.iter().position(is_it).map(|place| &goal.order.items[place]);
+            let line = paired
+                .iter()
+                .position(is_it)
+                .map(|place| &goal.order.items[place]);
             let ordered = match line {
                 Some(line) => units.quantity(line.qty, &line.unit, &sold.product).ok(),
-                None if matches!(sold.origin, Origin::Line(_)) || paired_before.iter().any(is_it) => {
+                None if matches!(sold.origin, Origin::Line(_))
+                    || paired_before.iter().any(is_it) =>
+                {
                     Some(Decimal::ZERO)
                 }
                 None => None,
@@ -245,10 +364,20 @@ impl Session<'_> {
                 goal,
                 books,
             };
-            let named = position.qty_in(goal.delivery.content.refund.iter().flat_map(|refund| &refund.items));
+            let named = position.qty_in(
+                goal.delivery
+                    .content
+                    .refund
+                    .iter()
+                    .flat_map(|refund| &refund.items),
+            );
             let is_struck = position.is_struck_by_staff() && !position.is_half_written();
             let is_meant = goal.covers_all_lines() || !named.is_zero();
-            Position { is_followed: ordered.is_some() && is_meant && !is_struck, is_struck, ..position }
+            Position {
+                is_followed: ordered.is_some() && is_meant && !is_struck,
+                is_struck,
+                ..position
+            }
         };
         Ok(sale.lines.iter().map(position).collect())
     }
@@ -264,7 +393,8 @@ mod tests {
     fn another_size_under_the_same_name_is_another_choice() {
         let order = br#"{"externalOrderId":"1","customerId":"7","currency":"EUR","items":[
             {"sku":"TEE","variantId":"web#22","qty":1,"attributes":[{"name":"Size","value":"4"}]}]}"#;
-        let order = Order::parse(&json::parse(order).expect("it is JSON")).expect("the order is valid");
+        let order =
+            Order::parse(&json::parse(order).expect("it is JSON")).expect("the order is valid");
         assert!(super::has_other_choice(&order.items[0], "Tee\nSize: 42"));
         assert!(!super::has_other_choice(&order.items[0], "Tee\nSize: 4"));
     }

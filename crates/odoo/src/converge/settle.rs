@@ -26,8 +26,13 @@ impl Session<'_> {
     }
 
     async fn settle_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let unreadable = || Failure::Rejected("the stored message does not say what to settle".to_owned());
-        let settlement = delivery.content.settlement.as_ref().ok_or_else(unreadable)?;
+        let unreadable =
+            || Failure::Rejected("the stored message does not say what to settle".to_owned());
+        let settlement = delivery
+            .content
+            .settlement
+            .as_ref()
+            .ok_or_else(unreadable)?;
         let goal = Goal::of(delivery)?;
         let bookkeeping = self.options.bookkeeping;
         let mut problems = Problems::default();
@@ -35,17 +40,22 @@ impl Session<'_> {
         let mut sale = self.sale_of(&goal).await?;
         if problems.catch(self.check_may_credit().await)?.is_some() {
             if bookkeeping.invoice.is_some() {
-                is_locked |= problems.catch(self.invoice(&goal, settlement, &mut sale).await)? == Some(true);
+                is_locked |=
+                    problems.catch(self.invoice(&goal, settlement, &mut sale).await)? == Some(true);
             }
             if bookkeeping.pay_out_refunds && !settlement.payouts.is_empty() {
-                let paid_out = self.pay_out(&goal, &settlement.payouts, &sale, &mut problems).await;
+                let paid_out = self
+                    .pay_out(&goal, &settlement.payouts, &sale, &mut problems)
+                    .await;
                 is_locked |= problems.catch(paid_out)? == Some(true);
             }
             problems.catch(self.match_receivables(&goal, &sale).await)?;
         }
         problems
             .text()
-            .map_or(Ok(Receipt::created(None).in_period(is_locked)), |problem| Err(Failure::Rejected(problem)))
+            .map_or(Ok(Receipt::created(None).in_period(is_locked)), |problem| {
+                Err(Failure::Rejected(problem))
+            })
     }
 
     /// Sets the open items of the sale's documents and payments off against each other.
@@ -54,7 +64,12 @@ impl Session<'_> {
         let outflows: Vec<i64> = payments.iter().filter_map(|payment| payment.item).collect();
         // A collective invoice can take more than its share from this sale's payments. The same amount
         // is then left of another sale's.
-        let collective: Vec<i64> = sale.books.counted().filter(|one| one.is_collective).map(|one| one.id).collect();
+        let collective: Vec<i64> = sale
+            .books
+            .counted()
+            .filter(|one| one.is_collective)
+            .map(|one| one.id)
+            .collect();
         let domain = json!([
             "|",
             "|",
@@ -65,17 +80,38 @@ impl Session<'_> {
             ["account_id.account_type", "=", "asset_receivable"],
             ["reconciled", "=", false],
         ]);
-        let items = self.api.search(JOURNAL_ITEM, domain, &["account_id", "partner_id", "amount_residual"]).await?;
+        let items = self
+            .api
+            .search(
+                JOURNAL_ITEM,
+                domain,
+                &["account_id", "partner_id", "amount_residual"],
+            )
+            .await?;
         // Odoo would also match the items of two customers, and leave both accounts wrong.
         let mut accounts = BTreeMap::<_, Vec<_>>::new();
         for item in &items {
-            accounts.entry((linked_id(item, "account_id"), linked_id(item, "partner_id"))).or_default().push(item);
+            accounts
+                .entry((linked_id(item, "account_id"), linked_id(item, "partner_id")))
+                .or_default()
+                .push(item);
         }
         for items in accounts.values() {
             let open = || items.iter().map(|item| figure(item, "amount_residual"));
-            if open().any(|amount| amount > Decimal::ZERO) && open().any(|amount| amount < Decimal::ZERO) {
-                let ids: Vec<i64> = items.iter().filter_map(|item| value::id(item, &["id"])).collect();
-                self.press(JOURNAL_ITEM, "reconcile", &ids, "match the order's invoices and payments").await?;
+            if open().any(|amount| amount > Decimal::ZERO)
+                && open().any(|amount| amount < Decimal::ZERO)
+            {
+                let ids: Vec<i64> = items
+                    .iter()
+                    .filter_map(|item| value::id(item, &["id"]))
+                    .collect();
+                self.press(
+                    JOURNAL_ITEM,
+                    "reconcile",
+                    &ids,
+                    "match the order's invoices and payments",
+                )
+                .await?;
             }
         }
         Ok(())

@@ -19,8 +19,14 @@ pub(super) const MOVE: &str = "stock.move";
 /// Marks the external id of a line that an edit has added without a `lineId`.
 pub(super) const ADDED_LINE: &str = "added";
 
-const SALE_FIELDS: &[&str] =
-    &["invoice_ids", "partner_id", "partner_invoice_id", "pricelist_id", "fiscal_position_id", "client_order_ref"];
+const SALE_FIELDS: &[&str] = &[
+    "invoice_ids",
+    "partner_id",
+    "partner_invoice_id",
+    "pricelist_id",
+    "fiscal_position_id",
+    "client_order_ref",
+];
 
 const LINE_FIELDS: &[&str] = &[
     "name",
@@ -71,16 +77,23 @@ impl Sale {
     }
 
     pub(super) fn open_deliveries(&self) -> Vec<&Delivery> {
-        self.deliveries.iter().filter(|delivery| delivery.is_open()).collect()
+        self.deliveries
+            .iter()
+            .filter(|delivery| delivery.is_open())
+            .collect()
     }
 
     pub(super) fn has_parcels(&self) -> bool {
-        self.deliveries.iter().any(|delivery| state(&delivery.record) == "done")
+        self.deliveries
+            .iter()
+            .any(|delivery| state(&delivery.record) == "done")
     }
 
     /// Whether we have stopped a delivery, and not released its goods since.
     pub(super) fn is_stopped(&self) -> bool {
-        self.deliveries.iter().any(|delivery| Warning::Stopped.is_on(&delivery.record))
+        self.deliveries
+            .iter()
+            .any(|delivery| Warning::Stopped.is_on(&delivery.record))
     }
 }
 
@@ -128,7 +141,11 @@ impl Price {
     pub(crate) fn of(line: &Json) -> Price {
         let mut taxes = id_list(line, "tax_ids");
         taxes.sort_unstable();
-        Price { unit: figure(line, "price_unit"), discount: figure(line, "discount"), taxes }
+        Price {
+            unit: figure(line, "price_unit"),
+            discount: figure(line, "discount"),
+            taxes,
+        }
     }
 
     pub(crate) fn discounted(&self) -> Decimal {
@@ -155,7 +172,10 @@ impl SaleLine {
     /// The first line of its text, without the product's code.
     pub(super) fn title(&self) -> &str {
         let first = self.text.lines().next().unwrap_or_default();
-        first.strip_prefix('[').and_then(|rest| rest.split_once("] ")).map_or(first, |(_, name)| name)
+        first
+            .strip_prefix('[')
+            .and_then(|rest| rest.split_once("] "))
+            .map_or(first, |(_, name)| name)
     }
 
     pub(super) fn has_code(&self, code: &str) -> bool {
@@ -164,9 +184,15 @@ impl SaleLine {
 
     /// The returned or dropped goods that Odoo does not charge for, because it invoices by delivery.
     pub(super) fn unbilled(&self) -> Decimal {
-        let Some(stock) = self.stock else { return Decimal::ZERO };
+        let Some(stock) = self.stock else {
+            return Decimal::ZERO;
+        };
         let undelivered = self.qty - self.billable - stock.open.unwrap_or_default();
-        let for_good = if stock.is_closed { undelivered } else { undelivered.min(stock.shipped - stock.kept) };
+        let for_good = if stock.is_closed {
+            undelivered
+        } else {
+            undelivered.min(stock.shipped - stock.kept)
+        };
         for_good.max(Decimal::ZERO)
     }
 
@@ -194,17 +220,33 @@ impl Stock {
     fn of(line: &Json, moves: &[&Json]) -> Stock {
         let kept = figure(line, "qty_delivered");
         let is_return = |one: &Json| one.text("location_usage") == Some("customer");
-        let is_first_trip = |one: &Json| !is_return(one) && linked_id(one, "origin_returned_move_id").is_none();
+        let is_first_trip =
+            |one: &Json| !is_return(one) && linked_id(one, "origin_returned_move_id").is_none();
         let is_waiting = |one: &Json| is_first_trip(one) && is_open(one);
-        let has_left = |one: &Json| state(one) == "done" && one.text("location_dest_usage") == Some("customer");
+        let has_left = |one: &Json| {
+            state(one) == "done" && one.text("location_dest_usage") == Some("customer")
+        };
         let is_closed = !moves.is_empty() && !moves.iter().any(|one| is_waiting(one));
         // The moves of a kit are those of its components.
-        if moves.iter().any(|one| linked_id(one, "product_id") != linked_id(line, "product_id")) {
+        if moves
+            .iter()
+            .any(|one| linked_id(one, "product_id") != linked_id(line, "product_id"))
+        {
             let open = is_closed.then_some(Decimal::ZERO);
-            return Stock { shipped: kept, kept, open, returning: Decimal::ZERO, is_closed };
+            return Stock {
+                shipped: kept,
+                kept,
+                open,
+                returning: Decimal::ZERO,
+                is_closed,
+            };
         }
         let sum = |field: &str, counts: &dyn Fn(&Json) -> bool| -> Decimal {
-            moves.iter().filter(|one| counts(one)).map(|one| figure(one, field)).sum()
+            moves
+                .iter()
+                .filter(|one| counts(one))
+                .map(|one| figure(one, field))
+                .sum()
         };
         Stock {
             shipped: sum("quantity", &|one| is_first_trip(one) && has_left(one)).max(kept),
@@ -219,15 +261,28 @@ impl Stock {
 impl Session<'_> {
     /// Reads a sale without its books.
     pub(super) async fn read_sale(&self, id: i64, reference: &str) -> Result<Sale, Failure> {
-        let record = self.api.read(SALE, id, &[sale::FIELDS, SALE_FIELDS].concat()).await?.ok_or_else(gone)?;
+        let record = self
+            .api
+            .read(SALE, id, &[sale::FIELDS, SALE_FIELDS].concat())
+            .await?
+            .ok_or_else(gone)?;
         let lines = self.read_lines(id, reference).await?;
-        Ok(Sale { id, record, lines, deliveries: self.read_deliveries(id).await?, books: Books::default() })
+        Ok(Sale {
+            id,
+            record,
+            lines,
+            deliveries: self.read_deliveries(id).await?,
+            books: Books::default(),
+        })
     }
 
     /// Reads the sale again after a change. Its books stay.
     pub(super) async fn refresh(&self, goal: &Goal<'_>, sale: &mut Sale) -> Result<(), Failure> {
         let fresh = self.read_sale(sale.id, &goal.delivery.reference).await?;
-        *sale = Sale { books: std::mem::take(&mut sale.books), ..fresh };
+        *sale = Sale {
+            books: std::mem::take(&mut sale.books),
+            ..fresh
+        };
         Ok(())
     }
 
@@ -237,13 +292,30 @@ impl Session<'_> {
     }
 
     pub(super) async fn read_deliveries(&self, sale_id: i64) -> Result<Vec<Delivery>, Failure> {
-        let domain = json!([["sale_id", "=", sale_id], ["location_id.usage", "!=", "customer"]]);
-        let rows = self.api.search(PICKING, domain, &["name", "state", "note", "printed", "picking_type_code"]).await?;
-        Ok(ids(&rows).into_iter().zip(rows).map(|(id, record)| Delivery { id, record }).collect())
+        let domain = json!([
+            ["sale_id", "=", sale_id],
+            ["location_id.usage", "!=", "customer"]
+        ]);
+        let rows = self
+            .api
+            .search(
+                PICKING,
+                domain,
+                &["name", "state", "note", "printed", "picking_type_code"],
+            )
+            .await?;
+        Ok(ids(&rows)
+            .into_iter()
+            .zip(rows)
+            .map(|(id, record)| Delivery { id, record })
+            .collect())
     }
 
     async fn read_lines(&self, sale_id: i64, reference: &str) -> Result<Vec<SaleLine>, Failure> {
-        let rows = self.api.search(SALE_LINE, json!([["order_id", "=", sale_id]]), LINE_FIELDS).await?;
+        let rows = self
+            .api
+            .search(SALE_LINE, json!([["order_id", "=", sale_id]]), LINE_FIELDS)
+            .await?;
         let line_ids = ids(&rows);
         let names = self.names_of(SALE_LINE, &line_ids).await?;
         // Without the moves that put picked goods back on the shelf.
@@ -260,10 +332,15 @@ impl Session<'_> {
             let is_added = ExternalId::part_after(name, &[self.tenant, ADDED_LINE]).is_some();
             let origin = match ExternalId::part_after(name, &[self.tenant, "line", reference]) {
                 Some(line_id) => Origin::Line(line_id),
-                None if ExternalId::is_of_tenant(name, self.tenant) && !is_added => Origin::Rounding,
+                None if ExternalId::is_of_tenant(name, self.tenant) && !is_added => {
+                    Origin::Rounding
+                }
                 None => Origin::Unknown,
             };
-            let moves: Vec<&Json> = moves.iter().filter(|one| linked_id(one, "sale_line_id") == Some(id)).collect();
+            let moves: Vec<&Json> = moves
+                .iter()
+                .filter(|one| linked_id(one, "sale_line_id") == Some(id))
+                .collect();
             Some(SaleLine {
                 id,
                 origin,
@@ -292,5 +369,8 @@ pub(crate) fn figure(record: &Json, field: &str) -> Decimal {
 
 /// The ids in a one2many or many2many field.
 pub(crate) fn id_list(record: &Json, field: &str) -> Vec<i64> {
-    records(record, field).iter().filter_map(|id| value::id(id, &[])).collect()
+    records(record, field)
+        .iter()
+        .filter_map(|id| value::id(id, &[]))
+        .collect()
 }

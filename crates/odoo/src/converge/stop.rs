@@ -13,8 +13,14 @@ use crate::{SALE, Session};
 
 impl Session<'_> {
     /// Stops the sale, if its order may not ship.
-    pub(super) async fn follow_stop(&self, goal: &Goal<'_>, sale: &mut Sale) -> Result<(), Failure> {
-        let Some(stop) = goal.ledger.stop().filter(|_| sale.is_confirmed()) else { return Ok(()) };
+    pub(super) async fn follow_stop(
+        &self,
+        goal: &Goal<'_>,
+        sale: &mut Sale,
+    ) -> Result<(), Failure> {
+        let Some(stop) = goal.ledger.stop().filter(|_| sale.is_confirmed()) else {
+            return Ok(());
+        };
         let stopped = self.stop_deliveries(sale.id, stop).await;
         self.refresh(goal, sale).await?;
         stopped?;
@@ -22,11 +28,21 @@ impl Session<'_> {
         // draft target, however, we would not confirm it again.
         let can_resume = stop != Stop::Cancelled;
         let has_begun = sale.has_parcels() || sale.books.invoices().next().is_some();
-        if can_resume && sale.is_stopped() && !has_begun && self.options.sales.target == Target::Confirmed {
+        if can_resume
+            && sale.is_stopped()
+            && !has_begun
+            && self.options.sales.target == Target::Confirmed
+        {
             // Odoo's buttons lead through a cancellation, which cancels draft credit notes, and
             // which a retry could not tell from one by staff.
             let quotation = json!({"state": "draft", "locked": false});
-            self.write(SALE, &[sale.id], quotation, "turn the sale into a quotation").await?;
+            self.write(
+                SALE,
+                &[sale.id],
+                quotation,
+                "turn the sale into a quotation",
+            )
+            .await?;
             self.refresh(goal, sale).await?;
         }
         Ok(())
@@ -40,20 +56,36 @@ impl Session<'_> {
             return Ok(());
         }
         let reason = reason(stop);
-        self.warn(open.iter().collect(), Warning::Stopped, Some(reason)).await?;
+        self.warn(open.iter().collect(), Warning::Stopped, Some(reason))
+            .await?;
         let ids: Vec<i64> = open.iter().map(|delivery| delivery.id).collect();
         // Odoo would not make the later step of a route again, and a vendor would ship anyway.
         // A route whose steps are all still open is made again as a whole.
-        let begun = json!(["|", ["picking_id", "not in", ids], ["location_id.usage", "!=", "internal"]]);
+        let begun = json!([
+            "|",
+            ["picking_id", "not in", ids],
+            ["location_id.usage", "!=", "internal"]
+        ]);
         let chained = json!([["picking_id", "in", ids], ["move_orig_ids", "any", begun]]);
-        if open.iter().any(Delivery::is_drop_shipped) || !self.api.search(MOVE, chained, &["id"]).await?.is_empty() {
-            let names: Vec<&str> = open.iter().filter_map(|delivery| delivery.record.text("name")).collect();
+        if open.iter().any(Delivery::is_drop_shipped)
+            || !self.api.search(MOVE, chained, &["id"]).await?.is_empty()
+        {
+            let names: Vec<&str> = open
+                .iter()
+                .filter_map(|delivery| delivery.record.text("name"))
+                .collect();
             return Err(Failure::Rejected(format!(
                 "{reason}, but the goods of {} are already picked or ordered; have them held back",
                 names.join(", ")
             )));
         }
-        self.press(PICKING, "action_cancel", &ids, "stop the open delivery, so have it held back").await
+        self.press(
+            PICKING,
+            "action_cancel",
+            &ids,
+            "stop the open delivery, so have it held back",
+        )
+        .await
     }
 }
 

@@ -30,7 +30,9 @@ impl Warning {
     }
 
     pub(crate) fn is_on(self, delivery: &Json) -> bool {
-        delivery.text("note").is_some_and(|note| note.contains(self.label()))
+        delivery
+            .text("note")
+            .is_some_and(|note| note.contains(self.label()))
     }
 
     /// A note with this warning replaced, or removed if there is no `text`.
@@ -43,7 +45,11 @@ impl Warning {
             None => note.to_owned(),
         };
         match text {
-            Some(text) => format!("<p><strong>{} {}.</strong></p>{rest}", self.label(), html(text)),
+            Some(text) => format!(
+                "<p><strong>{} {}.</strong></p>{rest}",
+                self.label(),
+                html(text)
+            ),
             None => rest,
         }
     }
@@ -60,7 +66,13 @@ impl Session<'_> {
         for delivery in deliveries {
             let note = warning.put(delivery.note(), text);
             if note != delivery.note() {
-                self.write(PICKING, &[delivery.id], json!({"note": note}), "change the delivery's note").await?;
+                self.write(
+                    PICKING,
+                    &[delivery.id],
+                    json!({"note": note}),
+                    "change the delivery's note",
+                )
+                .await?;
             }
         }
         Ok(())
@@ -75,7 +87,10 @@ mod tests {
     fn a_warning_replaces_only_its_own_kind() {
         let note = Warning::Differs.put("<p>Back door</p>", Some("2 < 3"));
         let stopped = Warning::Stopped.put(&note, Some("unpaid"));
-        assert_eq!(Warning::Stopped.put(&stopped, Some("on hold")), stopped.replace("unpaid", "on hold"));
+        assert_eq!(
+            Warning::Stopped.put(&stopped, Some("on hold")),
+            stopped.replace("unpaid", "on hold")
+        );
         assert_eq!(Warning::Stopped.put(&stopped, None), note);
         assert_eq!(Warning::Differs.put(&note, None), "<p>Back door</p>");
     }

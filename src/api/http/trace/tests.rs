@@ -31,7 +31,10 @@ impl log::Log for Recorder {
     }
 
     fn log(&self, record: &log::Record) {
-        LOGGED.lock().unwrap().push((record.target().to_owned(), crate::telemetry::logging::Text(record).to_string()));
+        LOGGED.lock().unwrap().push((
+            record.target().to_owned(),
+            crate::telemetry::logging::Text(record).to_string(),
+        ));
     }
 
     fn flush(&self) {}
@@ -47,15 +50,25 @@ fn record_the_log() {
 
 fn logged(target: &str, trace_id: &str) -> Vec<String> {
     let of_this_trace = |line: &&(String, String)| line.0 == target && line.1.contains(trace_id);
-    LOGGED.lock().unwrap().iter().filter(of_this_trace).map(|line| line.1.clone()).collect()
+    LOGGED
+        .lock()
+        .unwrap()
+        .iter()
+        .filter(of_this_trace)
+        .map(|line| line.1.clone())
+        .collect()
 }
 
 /// The request's only access log line, with its duration masked.
 fn access_line(trace_id: &str) -> String {
     let lines = logged(ACCESS_LOG, trace_id);
     assert_eq!(lines.len(), 1, "{lines:?}");
-    let (before, after) = lines[0].split_once(" ms=").expect("the line has a duration");
-    let (ms, after) = after.split_once(' ').expect("more follows the milliseconds");
+    let (before, after) = lines[0]
+        .split_once(" ms=")
+        .expect("the line has a duration");
+    let (ms, after) = after
+        .split_once(' ')
+        .expect("more follows the milliseconds");
     assert!(ms.parse::<f64>().is_ok_and(|ms| ms >= 0.0), "{ms}");
     format!("{before} ms=… {after}")
 }
@@ -69,7 +82,10 @@ struct Response {
 
 impl Response {
     fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.headers
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.as_str())
     }
 
     fn json(&self) -> Value {
@@ -88,7 +104,10 @@ async fn order(request: HttpRequest) -> HttpResponse {
 async fn unavailable(request: HttpRequest) -> Result<HttpResponse, ApiError> {
     RequestNotes::of(&request).command("orders.cancel");
     let error = ApiError::from(Problem::unavailable("The database is unavailable.", 3));
-    Err(ApiError { idempotency_key: Some("k1".to_owned()), ..error })
+    Err(ApiError {
+        idempotency_key: Some("k1".to_owned()),
+        ..error
+    })
 }
 
 async fn foreign(_: web::Path<u32>) -> Result<HttpResponse, Error> {
@@ -111,7 +130,10 @@ async fn send(request: TestRequest) -> Response {
         .route("/unavailable", web::post().to(unavailable))
         .route("/foreign/{number}", web::post().to(foreign))
         .route("/panic", web::post().to(panics))
-        .route("/never", web::post().to(std::future::pending::<HttpResponse>));
+        .route(
+            "/never",
+            web::post().to(std::future::pending::<HttpResponse>),
+        );
     let app = init_service(app).await;
     let response = match app.call(request.to_request()).await {
         Ok(response) => ServiceResponse::into_parts(response).1,
@@ -119,9 +141,21 @@ async fn send(request: TestRequest) -> Response {
     };
     let status = response.status().as_u16();
     let text = |value: &actix_web::http::header::HeaderValue| value.to_str().unwrap().to_owned();
-    let headers = response.headers().iter().map(|(name, value)| (name.to_string(), text(value))).collect();
-    let body = to_bytes(response.into_body().boxed()).await.unwrap().to_vec();
-    Response { status, headers, body, metrics: metrics.render() }
+    let headers = response
+        .headers()
+        .iter()
+        .map(|(name, value)| (name.to_string(), text(value)))
+        .collect();
+    let body = to_bytes(response.into_body().boxed())
+        .await
+        .unwrap()
+        .to_vec();
+    Response {
+        status,
+        headers,
+        body,
+        metrics: metrics.render(),
+    }
 }
 
 fn post(path: &str) -> TestRequest {
@@ -136,15 +170,22 @@ fn traced(request: TestRequest, trace_id: &str) -> TestRequest {
 #[actix_web::test]
 async fn a_valid_traceparent_reaches_the_handler_the_response_and_the_log() {
     let trace_id = "00000000000000000000000000000a01";
-    let response = send(traced(post("/orders/secret-id?token=x"), trace_id).insert_header(("x-key", "s3cret"))).await;
+    let response = send(
+        traced(post("/orders/secret-id?token=x"), trace_id).insert_header(("x-key", "s3cret")),
+    )
+    .await;
     assert_eq!(response.status, 201);
     assert_eq!(response.header("x-trace-id"), Some(trace_id));
     assert_eq!(response.body, trace_id.as_bytes());
     insta::assert_snapshot!(access_line(trace_id), @r#"request trace_id=00000000000000000000000000000a01 tenant=acme client="web shop\n" command=orders.create outcome=executed status=201 ms=… method=POST route=/orders/{id} operation=-"#);
-    assert!(response.metrics.contains(r#"orders_commands_total{command="orders.create",outcome="executed"} 1"#));
     assert!(
-        response.metrics.contains(r#"orders_http_requests_total{method="POST",route="/orders/{id}",status="201"} 1"#)
+        response
+            .metrics
+            .contains(r#"orders_commands_total{command="orders.create",outcome="executed"} 1"#)
     );
+    assert!(response.metrics.contains(
+        r#"orders_http_requests_total{method="POST",route="/orders/{id}",status="201"} 1"#
+    ));
 }
 
 #[actix_web::test]
@@ -152,7 +193,11 @@ async fn each_request_without_a_traceparent_gets_a_new_trace() {
     let one = send(post("/orders/1")).await;
     let two = send(post("/orders/1")).await;
     let one_id = one.header("x-trace-id").unwrap();
-    assert!(one_id.len() == 32 && crate::api::http::trace_id::is_lower_hex(one_id) && one.body == one_id.as_bytes());
+    assert!(
+        one_id.len() == 32
+            && crate::api::http::trace_id::is_lower_hex(one_id)
+            && one.body == one_id.as_bytes()
+    );
     assert_ne!(one.header("x-trace-id"), two.header("x-trace-id"));
 }
 
@@ -166,8 +211,11 @@ async fn a_repeated_traceparent_starts_a_new_trace() {
 #[actix_web::test]
 async fn an_unknown_path_is_not_logged() {
     let trace_id = "00000000000000000000000000000a02";
-    let response =
-        send(traced(TestRequest::with_uri("/x%0Astatus=200?a=b").method("BREW".parse().unwrap()), trace_id)).await;
+    let response = send(traced(
+        TestRequest::with_uri("/x%0Astatus=200?a=b").method("BREW".parse().unwrap()),
+        trace_id,
+    ))
+    .await;
     assert_eq!(response.status, 404);
     insta::assert_snapshot!(access_line(trace_id), @"request trace_id=00000000000000000000000000000a02 tenant=- client=- command=- outcome=- status=404 ms=… method=other route=none operation=-");
 }
@@ -177,19 +225,32 @@ async fn a_handler_error_carries_the_trace_id_and_is_counted() {
     let trace_id = "00000000000000000000000000000a03";
     let response = send(traced(post("/unavailable"), trace_id)).await;
     assert_eq!(response.status, 503);
-    assert_eq!(response.header("content-type"), Some("application/problem+json"));
+    assert_eq!(
+        response.header("content-type"),
+        Some("application/problem+json")
+    );
     assert_eq!(response.header("retry-after"), Some("3"));
     let body = response.json();
-    assert_eq!((&body["traceId"], &body["idempotencyKey"]), (&json!(trace_id), &json!("k1")));
+    assert_eq!(
+        (&body["traceId"], &body["idempotencyKey"]),
+        (&json!(trace_id), &json!("k1"))
+    );
     assert!(access_line(trace_id).contains("command=orders.cancel outcome=fault status=503"));
-    assert!(response.metrics.contains(r#"orders_commands_total{command="orders.cancel",outcome="fault"} 1"#));
+    assert!(
+        response
+            .metrics
+            .contains(r#"orders_commands_total{command="orders.cancel",outcome="fault"} 1"#)
+    );
 }
 
 #[actix_web::test]
 async fn an_internal_error_is_logged_and_not_shown() {
     let trace_id = "00000000000000000000000000000a04";
     let response = send(traced(post("/foreign/1"), trace_id)).await;
-    assert_eq!((response.status, &response.json()["error"]), (500, &json!("InternalError")));
+    assert_eq!(
+        (response.status, &response.json()["error"]),
+        (500, &json!("InternalError"))
+    );
     assert!(!String::from_utf8(response.body).unwrap().contains("secret"));
     assert_eq!(logged("order_service::fault", trace_id).len(), 1);
 }
@@ -197,21 +258,41 @@ async fn an_internal_error_is_logged_and_not_shown() {
 #[actix_web::test]
 async fn an_extractor_error_is_problem_json() {
     let response = send(post("/foreign/one")).await;
-    assert_eq!((response.status, &response.json()["error"]), (404, &json!("RouteNotFound")));
-    assert_eq!(response.json()["traceId"], json!(response.header("x-trace-id").unwrap()));
+    assert_eq!(
+        (response.status, &response.json()["error"]),
+        (404, &json!("RouteNotFound"))
+    );
+    assert_eq!(
+        response.json()["traceId"],
+        json!(response.header("x-trace-id").unwrap())
+    );
 }
 
 #[actix_web::test]
 async fn a_panic_becomes_a_500_and_is_logged_on_one_line() {
     let trace_id = "00000000000000000000000000000a05";
     let response = send(traced(post("/panic"), trace_id)).await;
-    assert_eq!((response.status, response.header("x-trace-id")), (500, Some(trace_id)));
-    assert_eq!(response.header("content-type"), Some("application/problem+json"));
+    assert_eq!(
+        (response.status, response.header("x-trace-id")),
+        (500, Some(trace_id))
+    );
+    assert_eq!(
+        response.header("content-type"),
+        Some("application/problem+json")
+    );
     let body = response.json();
-    assert_eq!((&body["error"], &body["traceId"]), (&json!("InternalError"), &json!(trace_id)));
+    assert_eq!(
+        (&body["error"], &body["traceId"]),
+        (&json!("InternalError"), &json!(trace_id))
+    );
     assert!(!String::from_utf8(response.body).unwrap().contains("secret"));
     let errors = logged("order_service::fault", trace_id);
-    assert_eq!(errors, [format!(r#"handler panicked trace_id={trace_id} panic="a secret\nin a panic""#)]);
+    assert_eq!(
+        errors,
+        [format!(
+            r#"handler panicked trace_id={trace_id} panic="a secret\nin a panic""#
+        )]
+    );
     assert!(access_line(trace_id).contains("command=stock.put outcome=fault status=500"));
 }
 

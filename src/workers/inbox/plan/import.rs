@@ -41,12 +41,20 @@ pub(super) fn is_called_off(snapshot: &Snapshot) -> bool {
 
 impl Plan<'_> {
     pub(super) fn import(&mut self) {
-        let Facts { current, previous, queued, event, .. } = self.facts;
+        let Facts {
+            current,
+            previous,
+            queued,
+            event,
+            ..
+        } = self.facts;
         if event.kind == EventKind::Confirmed && !is_called_off(current) {
             return self.create();
         }
         // Keep closed import issues: the operator may have entered the order in the ERP by hand.
-        self.keep_where(|issue, state| state == State::Closed && IMPORT_ISSUES.contains(&issue.code));
+        self.keep_where(|issue, state| {
+            state == State::Closed && IMPORT_ISSUES.contains(&issue.code)
+        });
         let state = |snapshot: &Snapshot| (snapshot.modified_at, snapshot.stage, snapshot.deleted);
         if self.was_handled_by_operator() && previous.as_ref().map(state) == Some(state(current)) {
             return self.keep(IMPORT_ISSUES);
@@ -72,11 +80,17 @@ impl Plan<'_> {
         }
         if self.was_handled_by_operator() {
             let status = &current.status;
-            return self.raise(Issue::new(IssueCode::ImportUnconfirmed).subject(status).value(status));
+            return self.raise(
+                Issue::new(IssueCode::ImportUnconfirmed)
+                    .subject(status)
+                    .value(status),
+            );
         }
         // Do not import an order that a queued event calls off, as after an outage.
         // After an edit, though, the refund may only have returned the difference.
-        let ends_it = |queued: &Snapshot| is_called_off(queued) && (queued.deleted || queued.total == current.total);
+        let ends_it = |queued: &Snapshot| {
+            is_called_off(queued) && (queued.deleted || queued.total == current.total)
+        };
         if !queued.as_ref().is_some_and(ends_it) || self.is_early(self.began_at()) {
             self.create();
         }
@@ -87,8 +101,15 @@ impl Plan<'_> {
     /// off.
     fn check_same_second(&mut self) -> bool {
         const SUBJECT: &str = "same-second";
-        let Facts { current, previous, event, .. } = self.facts;
-        let earlier = previous.as_ref().filter(|previous| previous.modified_at == current.modified_at);
+        let Facts {
+            current,
+            previous,
+            event,
+            ..
+        } = self.facts;
+        let earlier = previous
+            .as_ref()
+            .filter(|previous| previous.modified_at == current.modified_at);
         let contradicted = match (earlier.map(|earlier| earlier.stage), current.stage) {
             _ if current.modified_at.is_none() || event.kind == EventKind::Fetched => None,
             (Some(Stage::Purchased), Stage::Cancelled | Stage::Failed) => Some("a purchase"),
@@ -98,10 +119,17 @@ impl Plan<'_> {
         if let Some(what) = contradicted {
             self.refetch();
             let detail = "Both versions have the same date, so either may be the newer one.";
-            self.raise(Issue::new(IssueCode::StaleSnapshot).subject(SUBJECT).value(what).detail(detail));
+            self.raise(
+                Issue::new(IssueCode::StaleSnapshot)
+                    .subject(SUBJECT)
+                    .value(what)
+                    .detail(detail),
+            );
         }
         // `check_event` keeps the issue until a newer or a fetched snapshot settles the question.
-        self.actions.iter().any(|action| matches!(action, Action::Raise(issue) if issue.subject == SUBJECT))
+        self.actions
+            .iter()
+            .any(|action| matches!(action, Action::Raise(issue) if issue.subject == SUBJECT))
     }
 
     fn create(&mut self) {
@@ -122,19 +150,30 @@ impl Plan<'_> {
     }
 
     fn skip_called_off(&mut self) {
-        let Facts { current, previous, restored_at, .. } = self.facts;
+        let Facts {
+            current,
+            previous,
+            restored_at,
+            ..
+        } = self.facts;
         let is_before_first_day = self.is_before_first_day();
-        let was_sale = is_sale(current) || (current.stage == Stage::Unknown && previous.as_ref().is_some_and(is_sale));
+        let was_sale = is_sale(current)
+            || (current.stage == Stage::Unknown && previous.as_ref().is_some_and(is_sale));
         if self.has(IssueCode::MissingAfterRestore) {
             self.keep(&[IssueCode::MissingAfterRestore]);
-        } else if restored_at.is_some_and(|at| self.began_at() < at) && is_before_first_day != Some(true) {
+        } else if restored_at.is_some_and(|at| self.began_at() < at)
+            && is_before_first_day != Some(true)
+        {
             // Ask an operator: the order may have been exported after the backup was made.
             self.raise(Issue::new(IssueCode::MissingAfterRestore));
         } else if current.deleted && self.has(IssueCode::DeletedBeforeImport) {
             self.keep(&[IssueCode::DeletedBeforeImport]);
         } else if current.deleted && was_sale && is_before_first_day == Some(false) {
             self.raise(Issue::new(IssueCode::DeletedBeforeImport));
-        } else if current.stage == Stage::Cancelled && !current.deleted && is_before_first_day == Some(false) {
+        } else if current.stage == Stage::Cancelled
+            && !current.deleted
+            && is_before_first_day == Some(false)
+        {
             self.check_kept_payment();
         } else if current.deleted {
             self.keep(&[IssueCode::PaidNotRefunded]);
@@ -144,22 +183,40 @@ impl Plan<'_> {
     /// Cancelling returns no money, whether or not the order was imported.
     fn check_kept_payment(&mut self) {
         let current = &self.facts.current;
-        let Some((total, currency)) = current.total.filter(|_| current.payment.is_some()) else { return };
-        let refunded: Decimal = current.refunds.iter().flatten().map(|refund| refund.amount).sum();
-        let kept = Balance { paid: total, refunded, ..Balance::default() }.net_paid();
+        let Some((total, currency)) = current.total.filter(|_| current.payment.is_some()) else {
+            return;
+        };
+        let refunded: Decimal = current
+            .refunds
+            .iter()
+            .flatten()
+            .map(|refund| refund.amount)
+            .sum();
+        let kept = Balance {
+            paid: total,
+            refunded,
+            ..Balance::default()
+        }
+        .net_paid();
         if kept > Decimal::ZERO {
             let issue = Issue::new(IssueCode::PaidNotRefunded).amount(kept, currency);
-            self.raise(issue.detail("The order was cancelled before it was imported. Refund that in the shop."));
+            self.raise(issue.detail(
+                "The order was cancelled before it was imported. Refund that in the shop.",
+            ));
         }
     }
 
     fn was_handled_by_operator(&self) -> bool {
-        IMPORT_ISSUES.iter().any(|code| self.find(*code, State::Closed).is_some())
+        IMPORT_ISSUES
+            .iter()
+            .any(|code| self.find(*code, State::Closed).is_some())
     }
 
     /// Whether an order with a custom status is known to have been purchased earlier.
     fn was_purchased(&self) -> bool {
-        let Facts { previous, event, .. } = self.facts;
+        let Facts {
+            previous, event, ..
+        } = self.facts;
         let has_evidence = previous.as_ref().is_some_and(is_sale)
             || matches!(&event.kind, EventKind::Stale(stale) if is_sale(stale))
             || self.has(IssueCode::OrderUnreadable)
@@ -169,21 +226,40 @@ impl Plan<'_> {
 
     /// Whether the purchase has happened just now, as far as the events show.
     fn is_new_purchase(&self) -> bool {
-        let Facts { previous, event, .. } = self.facts;
-        event.kind == EventKind::Placed || previous.as_ref().is_some_and(|previous| previous.stage == Stage::Open)
+        let Facts {
+            previous, event, ..
+        } = self.facts;
+        event.kind == EventKind::Placed
+            || previous
+                .as_ref()
+                .is_some_and(|previous| previous.stage == Stage::Open)
     }
 
     fn began_at(&self) -> Timestamp {
-        let Facts { current, received_at, .. } = self.facts;
-        current.created_at.or(current.modified_at).unwrap_or(*received_at)
+        let Facts {
+            current,
+            received_at,
+            ..
+        } = self.facts;
+        current
+            .created_at
+            .or(current.modified_at)
+            .unwrap_or(*received_at)
     }
 
     fn is_early(&self, moment: Timestamp) -> bool {
-        self.facts.shop.first_day.is_some_and(|first_day| moment.date() < first_day)
+        self.facts
+            .shop
+            .first_day
+            .is_some_and(|first_day| moment.date() < first_day)
     }
 
     fn is_backdated(&self) -> bool {
-        let Facts { current, received_at, .. } = self.facts;
+        let Facts {
+            current,
+            received_at,
+            ..
+        } = self.facts;
         let is_odd = self.is_new_purchase()
             && current.modified_at.is_some_and(|at| self.is_early(at))
             && !self.is_early(*received_at - LATE_WEBHOOK);
@@ -196,15 +272,23 @@ impl Plan<'_> {
         let current = &self.facts.current;
         let payment = current.payment.as_ref();
         // These issues are raised only for orders that have passed this check.
-        let has_passed = [IssueCode::OrderUnreadable, IssueCode::ImportRejected, IssueCode::UnknownStatus]
+        let has_passed = [
+            IssueCode::OrderUnreadable,
+            IssueCode::ImportRejected,
+            IssueCode::UnknownStatus,
+        ]
+        .into_iter()
+        .any(|code| self.has(code));
+        let mut dates = current
+            .modified_at
             .into_iter()
-            .any(|code| self.has(code));
-        let mut dates = current.modified_at.into_iter().chain(payment.map(|paid| paid.paid_at));
+            .chain(payment.map(|paid| paid.paid_at));
         if !self.is_early(self.began_at()) {
             Some(false)
         } else if dates.any(|at| self.is_early(at)) {
             Some(true)
-        } else if has_passed || self.is_new_purchase() || payment.is_some_and(|paid| !paid.deferred) {
+        } else if has_passed || self.is_new_purchase() || payment.is_some_and(|paid| !paid.deferred)
+        {
             Some(false)
         } else {
             None

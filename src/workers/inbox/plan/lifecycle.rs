@@ -14,7 +14,9 @@ use crate::store::order::Fulfilment;
 
 impl Plan<'_> {
     pub(super) fn update(&mut self, ours: &OurOrder) {
-        self.keep_where(|issue, state| issue.code == IssueCode::ChangeReverted && state == State::Open);
+        self.keep_where(|issue, state| {
+            issue.code == IssueCode::ChangeReverted && state == State::Open
+        });
         if self.facts.current.incomplete {
             return self.wait_for_complete_order(ours);
         }
@@ -36,22 +38,36 @@ impl Plan<'_> {
         if current.stage == Stage::Cancelled && ours.is_active() {
             self.cancel(ours);
         }
-        let detail = current.order.as_ref().err().map_or("The shop sent an incomplete order.", String::as_str);
+        let detail = current
+            .order
+            .as_ref()
+            .err()
+            .map_or("The shop sent an incomplete order.", String::as_str);
         self.raise(Issue::new(IssueCode::OrderIncomplete).detail(detail));
         self.keep_order_issues();
     }
 
     fn update_active(&mut self, ours: &OurOrder, refunds: &Refunds) {
-        let Facts { current, previous, queued, .. } = self.facts;
-        let is_taken_back = queued.as_ref().is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
+        let Facts {
+            current,
+            previous,
+            queued,
+            ..
+        } = self.facts;
+        let is_taken_back = queued
+            .as_ref()
+            .is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
         // Do not cancel a shipped order that the shop has deleted: shops delete old orders.
-        let is_old_news = current.deleted && previous.is_none() && ours.ledger.fulfilment != Fulfilment::Open;
+        let is_old_news =
+            current.deleted && previous.is_none() && ours.ledger.fulfilment != Fulfilment::Open;
         let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
-        let is_refunded = !is_old_news && !is_cancelled && self.is_refunded_before_delivery(ours, refunds);
+        let is_refunded =
+            !is_old_news && !is_cancelled && self.is_refunded_before_delivery(ours, refunds);
         let is_called_off = is_refunded && ours.ledger.is_called_off(self.unrecorded_refunds(ours));
         let obstacle = (is_refunded && !is_called_off).then(|| obstacle_to_cancelling(ours));
         // An order that is ending needs no edit, unless the money to be recorded depends on it.
-        let has_new_money = is_refunded || (current.payment.is_some() && ours.ledger.paid.is_zero());
+        let has_new_money =
+            is_refunded || (current.payment.is_some() && ours.ledger.paid.is_zero());
         let needs_total = has_new_money && !self.has_same_total(ours);
         if current.deleted || ((is_cancelled || is_refunded) && !needs_total) {
             self.keep(CHANGE_ISSUES);
@@ -74,7 +90,9 @@ impl Plan<'_> {
         } else if current.deleted {
             self.check_deleted(ours);
         } else if current.stage == Stage::Failed && !ours.ledger.awaits_payment {
-            self.raise(Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref()));
+            self.raise(
+                Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref()),
+            );
         }
         if !cancels {
             self.check_declined_cancellation(ours);
@@ -91,7 +109,9 @@ impl Plan<'_> {
 
     /// The balance once the shop's refunds are all recorded.
     pub(super) fn expected_balance(&self, ours: &OurOrder) -> Balance {
-        ours.ledger.balance().with_refund(self.unrecorded_refunds(ours))
+        ours.ledger
+            .balance()
+            .with_refund(self.unrecorded_refunds(ours))
     }
 
     /// Begins (`on_hold`) or ends a hold, if the shop's order says so. A hold begins before other
@@ -108,13 +128,22 @@ impl Plan<'_> {
         // A shop refunds no more than the current total. After a repayment that is less than the
         // sale, so staff who meant to call the order off have not.
         let balance = self.expected_balance(ours);
-        let is_in_doubt =
-            current.stage == Stage::Refunded && !balance.credited().is_zero() && !balance.is_refunded_in_full();
+        let is_in_doubt = current.stage == Stage::Refunded
+            && !balance.credited().is_zero()
+            && !balance.is_refunded_in_full();
         if on_hold == (current.payment.is_some() && (current.on_hold || is_in_doubt)) {
-            let step = if on_hold { Step::Hold(ours.version) } else { Step::Release(ours.version) };
+            let step = if on_hold {
+                Step::Hold(ours.version)
+            } else {
+                Step::Release(ours.version)
+            };
             if let Some(rejection) = self.submit(step, &json!({ "onHold": on_hold })) {
                 let change = format!("its status is '{}'", current.status);
-                self.raise(Issue::new(IssueCode::OrderChanged).value(&change).detail(&rejection.detail));
+                self.raise(
+                    Issue::new(IssueCode::OrderChanged)
+                        .value(&change)
+                        .detail(&rejection.detail),
+                );
             }
         }
     }
@@ -131,23 +160,36 @@ impl Plan<'_> {
         {
             return;
         }
-        if current.stage != Stage::Purchased || self.submit(Step::Reopen(ours.reopened_version), &json!({})).is_some() {
-            self.raise(decision::cancel_rejected("The ERP does not cancel it.", &ours.ledger));
+        if current.stage != Stage::Purchased
+            || self
+                .submit(Step::Reopen(ours.reopened_version), &json!({}))
+                .is_some()
+        {
+            self.raise(decision::cancel_rejected(
+                "The ERP does not cancel it.",
+                &ours.ledger,
+            ));
         }
     }
 
     /// A full refund is how a shop calls off a paid order. After the delivery it is a return.
     fn is_refunded_before_delivery(&self, ours: &OurOrder, refunds: &Refunds) -> bool {
         let current = &self.facts.current;
-        let refunded_at = self.last_refund_at().map_or(self.changed_at(), |at| at.min(self.facts.received_at));
-        let is_return = was_shipped_by(ours, refunded_at) && !self.has(IssueCode::RefundedButShipped);
+        let refunded_at = self
+            .last_refund_at()
+            .map_or(self.changed_at(), |at| at.min(self.facts.received_at));
+        let is_return =
+            was_shipped_by(ours, refunded_at) && !self.has(IssueCode::RefundedButShipped);
         // Our balance is out of date while an edit, a refund or its deletion cannot be applied.
         let has_same_figures = !current.deleted
             && self.has_same_total(ours)
             && self.unrecorded_refunds(ours) <= ours.ledger.balance().refundable()
-            && ours.refunds.iter().all(|(id, by_inbox)| !by_inbox || current.refund_ids.contains(id));
-        let is_in_full =
-            (current.stage == Stage::Refunded || has_same_figures) && self.expected_balance(ours).is_refunded_in_full();
+            && ours
+                .refunds
+                .iter()
+                .all(|(id, by_inbox)| !by_inbox || current.refund_ids.contains(id));
+        let is_in_full = (current.stage == Stage::Refunded || has_same_figures)
+            && self.expected_balance(ours).is_refunded_in_full();
         // Version 0.2 took the refund of a completed order for a return. That sale stays settled.
         let was_settled = current.completed
             && current.stage == Stage::Refunded
@@ -155,11 +197,17 @@ impl Plan<'_> {
             && ours.has_only_old_refunds
             && self.unrecorded_refunds(ours).is_zero();
         // If operators have booked all the refunds, they have dealt with the order, too.
-        is_in_full && !is_return && !was_settled && refunds.any_is_ours && !self.are_refunds_hidden()
+        is_in_full
+            && !is_return
+            && !was_settled
+            && refunds.any_is_ours
+            && !self.are_refunds_hidden()
     }
 
     fn cancel(&mut self, ours: &OurOrder) {
-        if self.all(IssueCode::CancelRejected).any(|(issue, state)| *state == State::Closed && issue.subject.is_empty())
+        if self
+            .all(IssueCode::CancelRejected)
+            .any(|(issue, state)| *state == State::Closed && issue.subject.is_empty())
         {
             return self.keep(&[IssueCode::CancelRejected]);
         }
@@ -168,7 +216,10 @@ impl Plan<'_> {
             Stage::Cancelled => "It was cancelled in the shop.",
             _ => "It was refunded in the shop.",
         };
-        if let Some(rejection) = self.submit(Step::Cancel(ours.reopened_version), &json!({ "reason": reason })) {
+        if let Some(rejection) = self.submit(
+            Step::Cancel(ours.reopened_version),
+            &json!({ "reason": reason }),
+        ) {
             self.raise(decision::cancel_rejected(&rejection.detail, &ours.ledger));
         }
     }
@@ -184,16 +235,26 @@ impl Plan<'_> {
     /// The issue stays until an operator closes it, because the goods may leave meanwhile.
     fn check_refunded_goods(&mut self, ours: &OurOrder) {
         self.keep(&[IssueCode::RefundedGoodsOpen]);
-        let has_credited_unshipped = ours.ledger.goods().any(|(_, goods)| goods.open() < goods.unshipped());
+        let has_credited_unshipped = ours
+            .ledger
+            .goods()
+            .any(|(_, goods)| goods.open() < goods.unshipped());
         if self.facts.erp.ships_refunded_goods && has_credited_unshipped {
-            self.raise(Issue::new(IssueCode::RefundedGoodsOpen).subject(&ours.refunds.len().to_string()));
+            self.raise(
+                Issue::new(IssueCode::RefundedGoodsOpen).subject(&ours.refunds.len().to_string()),
+            );
         }
     }
 
     /// The shop was not ready to complete an unpaid order when it shipped, and no shipment follows
     /// the refund of an order's rest.
     fn complete(&mut self, ours: &OurOrder) {
-        let Facts { shop, current, previous, .. } = self.facts;
+        let Facts {
+            shop,
+            current,
+            previous,
+            ..
+        } = self.facts;
         let is_due = shop.is_notified
             && ours.ledger.fulfilment == Fulfilment::Shipped
             && (ours.ledger.state.is_in_erp() || ours.ledger.state == OrderState::Accepted)
@@ -201,7 +262,8 @@ impl Plan<'_> {
             && current.payment.is_some()
             && !(current.completed || current.deleted);
         // The snapshots show it, too, in case the process died after the payment or the refund.
-        let has_changed = self.has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_) | Step::Reopen(_)))
+        let has_changed = self
+            .has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_) | Step::Reopen(_)))
             || previous.as_ref().is_some_and(|was| {
                 was.payment.is_none()
                     || was.refund_ids != current.refund_ids
@@ -221,5 +283,9 @@ fn was_shipped_by(ours: &OurOrder, moment: Timestamp) -> bool {
 
 /// Why an operator has to decide whether a fully refunded order is cancelled.
 fn obstacle_to_cancelling(ours: &OurOrder) -> IssueCode {
-    if ours.ledger.has_gift_card() { IssueCode::RefundedExceptGiftCard } else { IssueCode::RefundedButShipped }
+    if ours.ledger.has_gift_card() {
+        IssueCode::RefundedExceptGiftCard
+    } else {
+        IssueCode::RefundedButShipped
+    }
 }

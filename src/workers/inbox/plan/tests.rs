@@ -35,7 +35,13 @@ fn order(total: u32) -> Order {
 }
 
 fn refund(id: &str, amount: u32) -> ShopRefund {
-    ShopRefund { id: id.to_owned(), amount: amount.into(), reason: None, refunded_at: None, lines: Vec::new() }
+    ShopRefund {
+        id: id.to_owned(),
+        amount: amount.into(),
+        reason: None,
+        refunded_at: None,
+        lines: Vec::new(),
+    }
 }
 
 fn in_sync() -> Facts {
@@ -72,8 +78,15 @@ fn in_sync() -> Facts {
             key_retention,
             ..ShopFacts::default()
         },
-        event: EventFacts { id: "event".to_owned(), external_order_id: "7".to_owned(), kind: EventKind::Updated },
-        current: Snapshot { modified_at: Some(at(5)), ..previous.clone() },
+        event: EventFacts {
+            id: "event".to_owned(),
+            external_order_id: "7".to_owned(),
+            kind: EventKind::Updated,
+        },
+        current: Snapshot {
+            modified_at: Some(at(5)),
+            ..previous.clone()
+        },
         previous: Some(previous),
         received_at: at(5),
         ours: Some(ours),
@@ -94,7 +107,11 @@ impl Facts {
     }
 
     fn not_imported(self) -> Facts {
-        Facts { ours: None, previous: None, ..self }
+        Facts {
+            ours: None,
+            previous: None,
+            ..self
+        }
     }
 
     fn api(self) -> Facts {
@@ -118,7 +135,10 @@ impl Facts {
     }
 
     fn total(self, total: u32) -> Facts {
-        self.with(|facts| (facts.current.order, facts.current.total) = (Ok(order(total)), Some((total.into(), euro()))))
+        self.with(|facts| {
+            (facts.current.order, facts.current.total) =
+                (Ok(order(total)), Some((total.into(), euro())))
+        })
     }
 
     fn unreadable(self) -> Facts {
@@ -126,13 +146,22 @@ impl Facts {
     }
 
     fn paid(self, deferred: bool) -> Facts {
-        let payment = ShopPayment { paid_at: at(3), method: "card".to_owned(), reference: "pi_1".to_owned(), deferred };
+        let payment = ShopPayment {
+            paid_at: at(3),
+            method: "card".to_owned(),
+            reference: "pi_1".to_owned(),
+            deferred,
+        };
         self.with(|facts| facts.current.payment = Some(payment))
     }
 
     fn refund(mut self, id: &str, amount: u32) -> Facts {
         self.current.refund_ids.push(id.to_owned());
-        self.current.refunds.as_mut().unwrap().push(refund(id, amount));
+        self.current
+            .refunds
+            .as_mut()
+            .unwrap()
+            .push(refund(id, amount));
         self
     }
 
@@ -142,27 +171,49 @@ impl Facts {
 
     /// The shop's API returns refund 9 of 5 EUR, made at this hour.
     fn fetched(self, hours: i64) -> Facts {
-        let fetched = ShopRefund { refunded_at: Some(at(hours)), ..refund("9", 5) };
-        self.api().with(|facts| facts.results.refunds = Some(Ok(vec![fetched])))
+        let fetched = ShopRefund {
+            refunded_at: Some(at(hours)),
+            ..refund("9", 5)
+        };
+        self.api()
+            .with(|facts| facts.results.refunds = Some(Ok(vec![fetched])))
     }
 
     fn fetch_failed(self) -> Facts {
-        self.api().with(|facts| facts.results.refunds = Some(Err("503".to_owned())))
+        self.api()
+            .with(|facts| facts.results.refunds = Some(Err("503".to_owned())))
     }
 
     /// The snapshot so far was applied before; what follows is new.
     fn then(self) -> Facts {
-        Facts { previous: Some(self.current.clone()), ..self }
+        Facts {
+            previous: Some(self.current.clone()),
+            ..self
+        }
     }
 
     /// The snapshot so far arrives after the one of [`in_sync`], and is older.
     fn stale(self) -> Facts {
-        let kind = EventKind::Stale(Box::new(Snapshot { modified_at: Some(at(2)), ..self.current.clone() }));
-        Facts { current: in_sync().current, ..self }.then().kind(kind)
+        let kind = EventKind::Stale(Box::new(Snapshot {
+            modified_at: Some(at(2)),
+            ..self.current.clone()
+        }));
+        Facts {
+            current: in_sync().current,
+            ..self
+        }
+        .then()
+        .kind(kind)
     }
 
     fn queued(self, stage: Stage) -> Facts {
-        Facts { queued: Some(Snapshot { stage, ..self.current.clone() }), ..self }
+        Facts {
+            queued: Some(Snapshot {
+                stage,
+                ..self.current.clone()
+            }),
+            ..self
+        }
     }
 
     fn state(self, state: OrderState) -> Facts {
@@ -171,14 +222,21 @@ impl Facts {
 
     /// Our order has a refund for half of its goods.
     fn credited(self) -> Facts {
-        let body =
-            json!({"orderId": "ord_1", "amount": "10", "currency": "EUR", "items": [{"lineId": "1", "qty": "0.5"}]});
-        let refund = Body::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
-        self.here(|ours| ours.ledger = ours.ledger.apply(&Event::Refunded("ref_1".to_owned(), refund)).unwrap())
+        let body = json!({"orderId": "ord_1", "amount": "10", "currency": "EUR", "items": [{"lineId": "1", "qty": "0.5"}]});
+        let refund =
+            Body::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
+        self.here(|ours| {
+            ours.ledger = ours
+                .ledger
+                .apply(&Event::Refunded("ref_1".to_owned(), refund))
+                .unwrap()
+        })
     }
 
     fn shipped(self, hours: i64) -> Facts {
-        self.here(|ours| (ours.ledger.fulfilment, ours.shipped_at) = (Fulfilment::Shipped, Some(at(hours))))
+        self.here(|ours| {
+            (ours.ledger.fulfilment, ours.shipped_at) = (Fulfilment::Shipped, Some(at(hours)))
+        })
     }
 
     fn issue(mut self, issue: Issue, state: State) -> Facts {
@@ -195,11 +253,20 @@ impl Facts {
     }
 
     fn refund_issue(self, code: IssueCode, state: State) -> Facts {
-        self.issue(Issue::new(code).subject(&refund_subject("shop", "7", "9")), state)
+        self.issue(
+            Issue::new(code).subject(&refund_subject("shop", "7", "9")),
+            state,
+        )
     }
 
     fn submitted(mut self, step: Step, code: Option<Code>) -> Facts {
-        self.results.commands.push((step, code.map(|code| Rejection { code: Some(code), detail: "no".to_owned() })));
+        self.results.commands.push((
+            step,
+            code.map(|code| Rejection {
+                code: Some(code),
+                detail: "no".to_owned(),
+            }),
+        ));
         self
     }
 }
@@ -209,17 +276,19 @@ impl Facts {
 fn check(rows: Vec<(&str, Facts, &str)>) {
     for (case, facts, expected) in rows {
         let is_closed = |issue: &Issue| {
-            facts
-                .issues
-                .iter()
-                .any(|(old, state)| (old.code, &old.subject, *state) == (issue.code, &issue.subject, State::Closed))
+            facts.issues.iter().any(|(old, state)| {
+                (old.code, &old.subject, *state) == (issue.code, &issue.subject, State::Closed)
+            })
         };
         let mut actions = Vec::new();
         for action in plan(&facts) {
             match action {
                 Action::Submit(Step::Pay, body) => {
                     let body: Value = serde_json::from_str(&body).unwrap();
-                    actions.push(format!("paid({})", exact(body["amount"].as_str().unwrap()).unwrap().normalize()));
+                    actions.push(format!(
+                        "paid({})",
+                        exact(body["amount"].as_str().unwrap()).unwrap().normalize()
+                    ));
                 }
                 Action::Submit(step, _) => actions.push(step.to_string()),
                 Action::Raise(issue) if is_closed(&issue) => {}
@@ -550,15 +619,22 @@ fn events_without_a_snapshot() {
 /// A retry after an upgrade must have the same fingerprint as the first attempt.
 #[test]
 fn command_bodies_are_frozen() {
-    let line = ShopRefundLine { line_id: "1".to_owned(), qty: 1.into(), amount: 20.into() };
+    let line = ShopRefundLine {
+        line_id: "1".to_owned(),
+        qty: 1.into(),
+        amount: 20.into(),
+    };
     let fetched = ShopRefund {
         reason: Some("Broken".to_owned()),
         refunded_at: Some(at(4)),
         lines: vec![line],
         ..refund("9", 20)
     };
-    let refunded =
-        in_sync().paid(false).fully_refunded().api().with(|facts| facts.results.refunds = Some(Ok(vec![fetched])));
+    let refunded = in_sync()
+        .paid(false)
+        .fully_refunded()
+        .api()
+        .with(|facts| facts.results.refunds = Some(Ok(vec![fetched])));
     let actions = [plan(&refunded), plan(&in_sync().stage(Stage::Cancelled))].concat();
     let body = |action: &Action| match action {
         Action::Submit(_, body) => serde_json::from_str(body).unwrap(),

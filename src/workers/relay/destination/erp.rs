@@ -23,7 +23,12 @@ impl Transport for ToErp {
     type Message = Outgoing;
 
     fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
-        let message = Outgoing::new(&leased.message_id, &leased.payload, leased.number, leased.leased_at)?;
+        let message = Outgoing::new(
+            &leased.message_id,
+            &leased.payload,
+            leased.number,
+            leased.leased_at,
+        )?;
         let settled_at = leased.settled_at(policy.settle_window);
         Ok(Outgoing {
             counted_attempts: leased.counted_attempts,
@@ -38,7 +43,11 @@ impl Transport for ToErp {
         message.verification(&*self.0)
     }
 
-    async fn lookup(&self, message: &Outgoing, deadline: Instant) -> Result<Option<Receipt>, Failure> {
+    async fn lookup(
+        &self,
+        message: &Outgoing,
+        deadline: Instant,
+    ) -> Result<Option<Receipt>, Failure> {
         with_deadline(deadline, self.0.find(message)).await
     }
 
@@ -59,7 +68,11 @@ impl Transport for ToErp {
         with_deadline(deadline, self.0.send(message)).await
     }
 
-    async fn advance(&self, message: &Outgoing, deadline: Instant) -> Result<Option<String>, Failure> {
+    async fn advance(
+        &self,
+        message: &Outgoing,
+        deadline: Instant,
+    ) -> Result<Option<String>, Failure> {
         if !message.message_type.is_export() {
             return Ok(None);
         }
@@ -68,6 +81,11 @@ impl Transport for ToErp {
 }
 
 /// A gateway that hangs despite its own timeout must not outlive the lease.
-async fn with_deadline<T>(deadline: Instant, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    work_until(deadline, request).await.unwrap_or_else(|| Err(response_timeout(Peer::Erp)))
+async fn with_deadline<T>(
+    deadline: Instant,
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    work_until(deadline, request)
+        .await
+        .unwrap_or_else(|| Err(response_timeout(Peer::Erp)))
 }

@@ -30,7 +30,10 @@ impl Transport for ToMail {
     type Message = Mail;
 
     fn read(leased: &Leased, _: &DeliveryPolicy) -> Result<Mail, Failure> {
-        Ok(Mail { email: Email::read(&leased.message_id, &leased.payload)?, has_started_data: AtomicBool::new(false) })
+        Ok(Mail {
+            email: Email::read(&leased.message_id, &leased.payload)?,
+            has_started_data: AtomicBool::new(false),
+        })
     }
 
     fn verification(&self, _: &Mail) -> Verification {
@@ -38,7 +41,11 @@ impl Transport for ToMail {
     }
 
     async fn send(&self, mail: &Mail, deadline: Instant) -> Result<Receipt, Failure> {
-        self.0.send(&mail.email, deadline, || mail.has_started_data.store(true, Ordering::Relaxed)).await
+        self.0
+            .send(&mail.email, deadline, || {
+                mail.has_started_data.store(true, Ordering::Relaxed)
+            })
+            .await
     }
 
     fn may_have_sent(&self, mail: &Mail) -> bool {

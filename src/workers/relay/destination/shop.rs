@@ -16,8 +16,16 @@ use crate::workers::relay::deliver::Transport;
 use crate::workers::relay::policy::DeliveryPolicy;
 use crate::{db, json};
 
-const ACCEPTED: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop accepted it" };
-const ALREADY_ACCEPTED: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop already had it" };
+const ACCEPTED: Receipt = Receipt {
+    erp_reference: None,
+    before: false,
+    detail: "the shop accepted it",
+};
+const ALREADY_ACCEPTED: Receipt = Receipt {
+    erp_reference: None,
+    before: true,
+    detail: "the shop already had it",
+};
 
 /// The transport to one shop.
 pub struct ToShop {
@@ -34,11 +42,22 @@ impl ToShop {
         }
         if connection.kind == webhook::KIND {
             let webhook = ShopWebhook::open(connection.into(), &gateways.access)?;
-            return Ok(ToShop { gateway: Box::new(webhook), is_api: false });
+            return Ok(ToShop {
+                gateway: Box::new(webhook),
+                is_api: false,
+            });
         }
-        let unknown = || Failure::Misconfigured(format!("unknown shop kind '{}'; see 'shop notify'", connection.kind));
+        let unknown = || {
+            Failure::Misconfigured(format!(
+                "unknown shop kind '{}'; see 'shop notify'",
+                connection.kind
+            ))
+        };
         let connector = connectors::shop(&connection.kind).ok_or_else(unknown)?;
-        Ok(ToShop { gateway: connector.notifier(connection.into(), &gateways.access)?, is_api: true })
+        Ok(ToShop {
+            gateway: connector.notifier(connection.into(), &gateways.access)?,
+            is_api: true,
+        })
     }
 
     /// How an unknown outcome is resolved for this kind of message.
@@ -55,7 +74,11 @@ impl ToShop {
 }
 
 fn subject(kind: Kind) -> Subject {
-    if kind == Kind::CancelledAtErp { Subject::Cancellation } else { Subject::Shipping }
+    if kind == Kind::CancelledAtErp {
+        Subject::Cancellation
+    } else {
+        Subject::Shipping
+    }
 }
 
 impl Transport for ToShop {
@@ -79,9 +102,17 @@ impl Transport for ToShop {
         self.gateway.verification(message.subject)
     }
 
-    async fn lookup(&self, message: &ShopOutgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
+    async fn lookup(
+        &self,
+        message: &ShopOutgoing,
+        until: Instant,
+    ) -> Result<Option<Receipt>, Failure> {
         let found = with_deadline(until, self.gateway.find(message)).await;
-        let found = if self.is_api { found.map_err(nothing_changed) } else { found };
+        let found = if self.is_api {
+            found.map_err(nothing_changed)
+        } else {
+            found
+        };
         Ok(found?.map(|_| ALREADY_ACCEPTED))
     }
 
@@ -94,13 +125,28 @@ impl Transport for ToShop {
         let receipt = if self.is_api {
             with_deadline(until, sent).await?
         } else {
-            await_response(until, sent).await.unwrap_or_else(|_| Err(response_timeout(Peer::Shop)))?
+            await_response(until, sent)
+                .await
+                .unwrap_or_else(|_| Err(response_timeout(Peer::Shop)))?
         };
-        Ok(if receipt.before { ALREADY_ACCEPTED } else { ACCEPTED })
+        Ok(if receipt.before {
+            ALREADY_ACCEPTED
+        } else {
+            ACCEPTED
+        })
     }
 
-    async fn advance(&self, message: &ShopOutgoing, until: Instant) -> Result<Option<String>, Failure> {
-        if self.is_api && message.content.as_ref().is_some_and(ShopMessage::completes_order) {
+    async fn advance(
+        &self,
+        message: &ShopOutgoing,
+        until: Instant,
+    ) -> Result<Option<String>, Failure> {
+        if self.is_api
+            && message
+                .content
+                .as_ref()
+                .is_some_and(ShopMessage::completes_order)
+        {
             with_deadline(until, self.gateway.complete(message)).await?;
         }
         Ok(None)
@@ -108,8 +154,13 @@ impl Transport for ToShop {
 }
 
 /// Several requests together must not outlive the lease.
-async fn with_deadline<T>(until: Instant, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    work_until(until, request).await.unwrap_or_else(|| Err(response_timeout(Peer::Shop)))
+async fn with_deadline<T>(
+    until: Instant,
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    work_until(until, request)
+        .await
+        .unwrap_or_else(|| Err(response_timeout(Peer::Shop)))
 }
 
 fn unreadable() -> Failure {

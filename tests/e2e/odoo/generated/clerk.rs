@@ -18,7 +18,12 @@ use support::relay::relay_config;
 use support::world::TENANT;
 
 /// These come first, because they decide whether goods may leave.
-const URGENT: [&str; 4] = ["cancel_rejected", "refunded_but_shipped", "goods_stopped", "payment_due"];
+const URGENT: [&str; 4] = [
+    "cancel_rejected",
+    "refunded_but_shipped",
+    "goods_stopped",
+    "payment_due",
+];
 
 fn whole(number: Decimal) -> i64 {
     number.try_into().expect("it is small")
@@ -28,14 +33,30 @@ fn whole(number: Decimal) -> i64 {
 pub async fn follow_advice(play: &mut Play<'_>) -> bool {
     let open = play.rows("code, issue_id", "issues WHERE state = 'open' AND");
     // Closing an issue can close the order's others with it, so that comes last.
-    let rank = |issue: &&Value| (issue["code"] == "change_rejected", !URGENT.iter().any(|code| issue["code"] == *code));
-    let Some(issue) = open.iter().min_by_key(rank) else { return false };
+    let rank = |issue: &&Value| {
+        (
+            issue["code"] == "change_rejected",
+            !URGENT.iter().any(|code| issue["code"] == *code),
+        )
+    };
+    let Some(issue) = open.iter().min_by_key(rank) else {
+        return false;
+    };
     let [code, issue_id] = ["code", "issue_id"].map(|column| issue[column].as_str().expect("text"));
     let (ledger, comparison) = order_page(play);
-    if let Some((advice, difference)) = comparison.and_then(|comparison| advised(code, &comparison, &ledger)) {
-        play.followed.push(format!("{advice:?} {}", difference.gap()));
+    if let Some((advice, difference)) =
+        comparison.and_then(|comparison| advised(code, &comparison, &ledger))
+    {
+        play.followed
+            .push(format!("{advice:?} {}", difference.gap()));
         let tries_shop = play.sequence.setup.prefers_shop || advice == Advice::ConfirmPayment;
-        if !(tries_shop && play.in_shop(Webhook::Once, |shop, tick| mend_shop(shop, tick, advice, &difference)).await) {
+        if !(tries_shop
+            && play
+                .in_shop(Webhook::Once, |shop, tick| {
+                    mend_shop(shop, tick, advice, &difference)
+                })
+                .await)
+        {
             mend_odoo(play, advice, &difference);
         }
     } else {
@@ -47,11 +68,17 @@ pub async fn follow_advice(play: &mut Play<'_>) -> bool {
 
 /// The figures that the desk shows.
 fn order_page(play: &Play<'_>) -> (Ledger, Option<Comparison>) {
-    let db = &mut Db::open(&relay_config(play.site.world.database(), &[]).database).expect("it opens");
+    let db =
+        &mut Db::open(&relay_config(play.site.world.database(), &[]).database).expect("it opens");
     let order_id = OrderId::from(play.order_id().as_str());
-    let row = order::find(db, TENANT, &order_id).expect("it is read").expect("it is imported");
+    let row = order::find(db, TENANT, &order_id)
+        .expect("it is read")
+        .expect("it is imported");
     let check = order_check::of_order(db, TENANT, &order_id).expect("it is read");
-    (ledger::load(db, TENANT, &row).expect("it is read"), check.comparison)
+    (
+        ledger::load(db, TENANT, &row).expect("it is read"),
+        check.comparison,
+    )
 }
 
 /// The computed advice of an issue, and the difference that it is about.
@@ -63,8 +90,14 @@ fn advised(code: &str, comparison: &Comparison, ledger: &Ledger) -> Option<(Advi
         "net_sale_differs" => &[DifferenceKind::NetSale],
         _ => return None,
     };
-    let difference = comparison.differences.iter().find(|difference| kinds.contains(&difference.kind))?;
-    Some((differences::advice(difference, comparison, ledger)?, difference.clone()))
+    let difference = comparison
+        .differences
+        .iter()
+        .find(|difference| kinds.contains(&difference.kind))?;
+    Some((
+        differences::advice(difference, comparison, ledger)?,
+        difference.clone(),
+    ))
 }
 
 async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger) {
@@ -76,7 +109,10 @@ async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger
         }
         "paid_not_refunded" => {
             let amount = whole(ledger.refund_due().unwrap_or_default());
-            if !play.in_shop(Webhook::Once, |shop, tick| shop.refund(amount, None, tick)).await {
+            if !play
+                .in_shop(Webhook::Once, |shop, tick| shop.refund(amount, None, tick))
+                .await
+            {
                 play.shop.cash -= amount;
                 post(play, "/v1/refunds", &money(play, amount)).await;
             }
@@ -92,20 +128,30 @@ async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger
             play.in_shop(Webhook::Once, |shop, _| shop.reopen()).await;
         }
         "goods_stopped" | "reopen_waiting" => {
-            play.in_shop(Webhook::Once, |shop, _| shop.status = Status::Cancelled).await;
+            play.in_shop(Webhook::Once, |shop, _| shop.status = Status::Cancelled)
+                .await;
         }
         "reopened_in_erp" => play.in_odoo(|sale| sale.play(Event::CancelInErp)),
         "goods_returned" => {
-            for (line, goods) in ledger.goods().filter(|(_, goods)| !goods.unsettled().is_zero()) {
-                ship_more(play, line.sku.as_deref().unwrap_or_default(), whole(goods.unsettled()));
+            for (line, goods) in ledger
+                .goods()
+                .filter(|(_, goods)| !goods.unsettled().is_zero())
+            {
+                ship_more(
+                    play,
+                    line.sku.as_deref().unwrap_or_default(),
+                    whole(goods.unsettled()),
+                );
             }
         }
-        "cancel_rejected" | "refunded_but_shipped" | "cancelled_after_shipping" => play.in_odoo(|sale| {
-            for line in &sale.lines {
-                sale.take_back(line, line.kept);
-            }
-            sale.play(Event::CancelInErp);
-        }),
+        "cancel_rejected" | "refunded_but_shipped" | "cancelled_after_shipping" => {
+            play.in_odoo(|sale| {
+                for line in &sale.lines {
+                    sale.take_back(line, line.kept);
+                }
+                sale.play(Event::CancelInErp);
+            })
+        }
         _ => {}
     }
 }
@@ -116,13 +162,28 @@ fn money(play: &Play<'_>, amount: i64) -> Value {
 
 /// A rejection leaves the issue open, which the oracle reports.
 async fn post(play: &Play<'_>, path: &str, body: &Value) {
-    let clerk = play.site.world.caller(TENANT, "clerk", &["operations:manage", "orders:write", "payments:write"]);
-    clerk.post(path, &format!("clerk-{}-{}", play.seed, play.followed.len()), body).await;
+    let clerk = play.site.world.caller(
+        TENANT,
+        "clerk",
+        &["operations:manage", "orders:write", "payments:write"],
+    );
+    clerk
+        .post(
+            path,
+            &format!("clerk-{}-{}", play.seed, play.followed.len()),
+            body,
+        )
+        .await;
 }
 
 fn mend_shop(shop: &mut Shop, tick: i64, advice: Advice, difference: &Difference) {
     let gap = whole(difference.gap());
-    let product = NAMES.iter().position(|name| difference.name.as_ref().is_some_and(|line| line.starts_with(name)));
+    let product = NAMES.iter().position(|name| {
+        difference
+            .name
+            .as_ref()
+            .is_some_and(|line| line.starts_with(name))
+    });
     match (advice, product) {
         (Advice::ConfirmPayment, _) => {
             shop.reopen();
@@ -130,7 +191,9 @@ fn mend_shop(shop: &mut Shop, tick: i64, advice: Advice, difference: &Difference
         }
         (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
         (Advice::ShipOrStrike | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
-        (Advice::RefundOrCancelCredit | Advice::InvoiceAgainOrRefund, _) => shop.refund(-gap, None, tick),
+        (Advice::RefundOrCancelCredit | Advice::InvoiceAgainOrRefund, _) => {
+            shop.refund(-gap, None, tick)
+        }
         _ => {}
     }
 }
@@ -142,8 +205,12 @@ fn mend_odoo(play: &mut Play<'_>, advice: Advice, difference: &Difference) {
         Advice::StopDelivery | Advice::ConfirmPayment => {
             play.in_odoo(|sale| sale.play(Event::EditInErp(ErpEdit::DropDelivery)));
         }
-        Advice::ReleaseDelivery => play.in_odoo(|sale| sale.play(Event::EditInErp(ErpEdit::Confirm))),
-        Advice::ShipOrRefund | Advice::ShipOrStrike => ship_more(play, name, -whole(difference.gap())),
+        Advice::ReleaseDelivery => {
+            play.in_odoo(|sale| sale.play(Event::EditInErp(ErpEdit::Confirm)))
+        }
+        Advice::ShipOrRefund | Advice::ShipOrStrike => {
+            ship_more(play, name, -whole(difference.gap()))
+        }
         Advice::TakeBackOrAdd => {
             let due = whole(difference.shop.unwrap_or_default());
             play.in_odoo(|sale| sale.take_back(&sale.line(name), sale.line(name).kept - due));

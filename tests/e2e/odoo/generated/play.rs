@@ -78,7 +78,12 @@ impl<'a> Play<'a> {
     }
 
     async fn play_while_erp_lags(&mut self) {
-        while self.sequence.steps.get(self.played).is_some_and(|step| step.erp_lags) {
+        while self
+            .sequence
+            .steps
+            .get(self.played)
+            .is_some_and(|step| step.erp_lags)
+        {
             self.play_step().await;
         }
     }
@@ -87,22 +92,37 @@ impl<'a> Play<'a> {
         let Step { event, webhook, .. } = self.sequence.steps[self.played];
         self.played += 1;
         // No snapshot has the amount paid, so nobody can demand it after an unseen change of it.
-        if self.shop.paid_at != self.delivered.paid_at && matches!(event, Event::Edit(..) | Event::DeleteRefund) {
+        if self.shop.paid_at != self.delivered.paid_at
+            && matches!(event, Event::Edit(..) | Event::DeleteRefund)
+        {
             self.poll_shop().await;
         }
-        self.in_shop(webhook, |shop, tick| shop.play(event, tick)).await;
+        self.in_shop(webhook, |shop, tick| shop.play(event, tick))
+            .await;
         self.in_odoo(|sale| sale.play(event));
         if matches!(event, Event::CancelAtDesk) {
             let path = format!("/v1/orders/{}/cancel", self.order_id());
-            self.site.tenant.shop.post(&path, &format!("{}-{}", self.seed, self.played), &json!({})).await;
+            self.site
+                .tenant
+                .shop
+                .post(&path, &format!("{}-{}", self.seed, self.played), &json!({}))
+                .await;
         }
     }
 
     /// Lets the shop's last state arrive. Only the daily pass finds a deleted credit note.
     pub async fn finish(&mut self) {
         self.poll_shop().await;
-        if self.sequence.steps.iter().any(|step| matches!(step.event, Event::EditInErp(ErpEdit::DeleteCreditNote))) {
-            let due = format!("UPDATE order_checks SET due_at = ordered_at WHERE order_id = '{}'", self.order_id());
+        if self
+            .sequence
+            .steps
+            .iter()
+            .any(|step| matches!(step.event, Event::EditInErp(ErpEdit::DeleteCreditNote)))
+        {
+            let due = format!(
+                "UPDATE order_checks SET due_at = ordered_at WHERE order_id = '{}'",
+                self.order_id()
+            );
             self.site.world.database().execute(&due);
         }
     }
@@ -118,11 +138,13 @@ impl<'a> Play<'a> {
     /// Cancels the shop's order as the service's notification would. Returns whether one was due.
     pub async fn follow_cancellation(&mut self) -> bool {
         let order = self.rows("status, cancelled_by", "orders WHERE").remove(0);
-        let was_cancelled = std::mem::replace(&mut self.was_cancelled, order["status"] == "cancelled");
+        let was_cancelled =
+            std::mem::replace(&mut self.was_cancelled, order["status"] == "cancelled");
         let is_due = self.was_cancelled && !was_cancelled && order["cancelled_by"] != "shop";
         if is_due {
             if self.shop.is_active() {
-                self.in_shop(Webhook::Once, |shop, _| shop.status = Status::Cancelled).await;
+                self.in_shop(Webhook::Once, |shop, _| shop.status = Status::Cancelled)
+                    .await;
             }
             self.poll_shop().await;
         }
@@ -132,7 +154,10 @@ impl<'a> Play<'a> {
     /// Changes the shop's order, and returns whether it differs now.
     pub async fn in_shop(&mut self, webhook: Webhook, change: impl FnOnce(&mut Shop, i64)) -> bool {
         let before = self.shop.clone();
-        let tick = (self.site.now() - self.began).num_seconds().max(before.modified_at) + 1;
+        let tick = (self.site.now() - self.began)
+            .num_seconds()
+            .max(before.modified_at)
+            + 1;
         change(&mut self.shop, tick);
         if self.shop == before {
             return false;
@@ -172,7 +197,9 @@ impl<'a> Play<'a> {
 
     async fn deliver(&mut self, state: Shop) {
         self.site.send(&self.payload(&state).0).await;
-        self.was_cancelled &= !self.rows("status", "orders WHERE status = 'cancelled' AND").is_empty();
+        self.was_cancelled &= !self
+            .rows("status", "orders WHERE status = 'cancelled' AND")
+            .is_empty();
         if state.modified_at > self.delivered.modified_at {
             self.delivered = state;
         }
@@ -185,8 +212,18 @@ impl<'a> Play<'a> {
 
     /// The order and its refunds as WooCommerce has them.
     fn payload(&self, shop: &Shop) -> (Value, Vec<Value>) {
-        let time = |tick: i64| json!((self.began + TimeDelta::seconds(tick)).format("%FT%T").to_string());
-        let skus = if self.is_invoiced_by_delivery() { sale::BY_DELIVERY } else { sale::BY_ORDER };
+        let time = |tick: i64| {
+            json!(
+                (self.began + TimeDelta::seconds(tick))
+                    .format("%FT%T")
+                    .to_string()
+            )
+        };
+        let skus = if self.is_invoiced_by_delivery() {
+            sale::BY_DELIVERY
+        } else {
+            sale::BY_ORDER
+        };
         let article = |product: Product| Article {
             line_id: [1, 2][product],
             sku: skus[product],
@@ -194,9 +231,19 @@ impl<'a> Play<'a> {
             rate: [19, 7][product],
         };
         let mut order = new_order(self.number());
-        let ordered = PRODUCTS.into_iter().filter(|&product| shop.ordered[product] > 0);
-        order["line_items"] = ordered.map(|product| article(product).line(shop.ordered[product])).collect();
-        order["shipping_lines"][0] = Article { line_id: 3, sku: "Post", cents: 100 * SHIPPING, rate: 19 }.line(1);
+        let ordered = PRODUCTS
+            .into_iter()
+            .filter(|&product| shop.ordered[product] > 0);
+        order["line_items"] = ordered
+            .map(|product| article(product).line(shop.ordered[product]))
+            .collect();
+        order["shipping_lines"][0] = Article {
+            line_id: 3,
+            sku: "Post",
+            cents: 100 * SHIPPING,
+            rate: 19,
+        }
+        .line(1);
         recalculate(&mut order);
         order["status"] = json!(match shop.status {
             Status::Processing => "processing",
@@ -217,7 +264,13 @@ impl<'a> Play<'a> {
         order["date_completed_gmt"] = shop.was_completed.then(|| time(shop.modified_at)).into();
         let refunds = shop.refunds.iter().map(|refund| {
             let goods = Vec::from_iter(refund.piece.map(|product| (article(product), 1)));
-            add_refund(&mut order, refund.tick, &time(refund.tick), &refund.amount.to_string(), &goods)
+            add_refund(
+                &mut order,
+                refund.tick,
+                &time(refund.tick),
+                &refund.amount.to_string(),
+                &goods,
+            )
         });
         let refunds = refunds.collect();
         (order, refunds)
@@ -225,35 +278,68 @@ impl<'a> Play<'a> {
 
     /// The order's rows in a table of the service. `table` ends in `WHERE` or `AND`.
     pub fn rows(&self, columns: &str, table: &str) -> Vec<Value> {
-        self.site
-            .world
-            .rows(&format!("SELECT {columns} FROM {table} external_order_id = '{}' ORDER BY 1", self.number()))
+        self.site.world.rows(&format!(
+            "SELECT {columns} FROM {table} external_order_id = '{}' ORDER BY 1",
+            self.number()
+        ))
     }
 
     pub fn order_id(&self) -> String {
-        self.rows("order_id", "orders WHERE")[0]["order_id"].as_str().expect("text").to_owned()
+        self.rows("order_id", "orders WHERE")[0]["order_id"]
+            .as_str()
+            .expect("text")
+            .to_owned()
     }
 
     /// The codes of the open issues, and the kinds of the dead letters.
     pub fn open_issues(&self) -> Vec<String> {
         let issues = self.rows("code", "issues WHERE state = 'open' AND");
-        let dead = self.rows("kind AS code", "outbox JOIN orders USING (order_id) WHERE outbox.state = 'parked' AND");
-        issues.iter().chain(&dead).map(|row| row["code"].as_str().expect("text").to_owned()).collect()
+        let dead = self.rows(
+            "kind AS code",
+            "outbox JOIN orders USING (order_id) WHERE outbox.state = 'parked' AND",
+        );
+        issues
+            .iter()
+            .chain(&dead)
+            .map(|row| row["code"].as_str().expect("text").to_owned())
+            .collect()
     }
 
     /// Prints the sequence's first violation, with both sides.
     pub fn judge(&mut self, when: &str, check: fn(&Play<'_>) -> Result<(), Violation>) {
-        let Some(violation) = check(self).err().filter(|_| !self.has_failed) else { return };
+        let Some(violation) = check(self).err().filter(|_| !self.has_failed) else {
+            return;
+        };
         self.has_failed = true;
-        println!("SEED={} SEQUENCES=1: {violation:?} {when}\n{}", self.seed, self.describe());
+        println!(
+            "SEED={} SEQUENCES=1: {violation:?} {when}\n{}",
+            self.seed,
+            self.describe()
+        );
     }
 
     fn describe(&self) -> String {
         let attempts = "attempts JOIN outbox USING (message_id) JOIN orders USING (order_id) WHERE";
-        let attempts = self.rows("ended_at, concat_ws(' ', kind, attempts.outcome, attempts.detail) AS text", attempts);
-        let issues = self.rows("concat_ws(' ', code, state, params) AS text", "issues WHERE");
-        let rows: Vec<&str> = attempts.iter().chain(&issues).filter_map(|row| row["text"].as_str()).collect();
+        let attempts = self.rows(
+            "ended_at, concat_ws(' ', kind, attempts.outcome, attempts.detail) AS text",
+            attempts,
+        );
+        let issues = self.rows(
+            "concat_ws(' ', code, state, params) AS text",
+            "issues WHERE",
+        );
+        let rows: Vec<&str> = attempts
+            .iter()
+            .chain(&issues)
+            .filter_map(|row| row["text"].as_str())
+            .collect();
         let sale = self.sale().map(|sale| sale.to_string()).unwrap_or_default();
-        format!("{}  clerk: {:?}\n  {:?}\n{sale}  {}", self.sequence, self.followed, self.shop, rows.join("\n  "))
+        format!(
+            "{}  clerk: {:?}\n  {:?}\n{sale}  {}",
+            self.sequence,
+            self.followed,
+            self.shop,
+            rows.join("\n  ")
+        )
     }
 }

@@ -25,7 +25,11 @@ const IS_OPEN: &str = "state NOT IN ('done', 'cancel')";
 const LEAVES: &str = "location_dest_id IN (SELECT id FROM stock_location WHERE usage = 'customer')";
 
 pub fn create_products(tenant: &Tenant<'_>) {
-    for (codes, policy) in [(&BY_ORDER[..], "order"), (&[ADDED], "order"), (&BY_DELIVERY, "delivery")] {
+    for (codes, policy) in [
+        (&BY_ORDER[..], "order"),
+        (&[ADDED], "order"),
+        (&BY_DELIVERY, "delivery"),
+    ] {
         for code in codes {
             tenant.create_product(code, policy);
         }
@@ -101,7 +105,8 @@ pub struct Sale<'a> {
 }
 
 fn select<T: DeserializeOwned>(tenant: &Tenant<'_>, query: &str) -> Vec<T> {
-    serde_json::from_value(tenant.odoo.database.rows(query).into()).expect("the columns are the fields")
+    serde_json::from_value(tenant.odoo.database.rows(query).into())
+        .expect("the columns are the fields")
 }
 
 fn documents(tenant: &Tenant<'_>, sale: &str) -> Vec<Document> {
@@ -137,12 +142,21 @@ impl<'a> Sale<'a> {
              WHERE order_id = {} ORDER BY line.id",
             head.id
         );
-        Some(Sale { tenant, lines: select(tenant, &lines), documents: documents(tenant, &head.name), head })
+        Some(Sale {
+            tenant,
+            lines: select(tenant, &lines),
+            documents: documents(tenant, &head.name),
+            head,
+        })
     }
 
     /// The line whose code begins with this, or an empty one.
     pub fn line(&self, name: &str) -> Line {
-        self.lines.iter().find(|line| line.code.starts_with(name)).cloned().unwrap_or_default()
+        self.lines
+            .iter()
+            .find(|line| line.code.starts_with(name))
+            .cloned()
+            .unwrap_or_default()
     }
 
     pub fn goods(&self, product: Product) -> Line {
@@ -164,7 +178,12 @@ impl<'a> Sale<'a> {
 
     fn call(&self, method: &str, ids: &[i64], mut arguments: Value) -> Value {
         arguments["ids"] = json!(ids);
-        for flag in ["skip_sms", "skip_backorder", "disable_cancel_warning", "tracking_disable"] {
+        for flag in [
+            "skip_sms",
+            "skip_backorder",
+            "disable_cancel_warning",
+            "tracking_disable",
+        ] {
             arguments["context"][flag] = json!(true);
         }
         self.tenant.odoo.staff(method, &arguments)
@@ -181,9 +200,13 @@ impl<'a> Sale<'a> {
     /// Does nothing if the event happens elsewhere, or is not possible.
     pub fn play(&self, event: Event) {
         match event {
-            Event::CancelInErp if !self.is_cancelled() => drop(self.press("sale.order/action_cancel", self.head.id)),
+            Event::CancelInErp if !self.is_cancelled() => {
+                drop(self.press("sale.order/action_cancel", self.head.id))
+            }
             Event::ShipAll => self.ship(|line| line.open),
-            Event::ShipPiece(product) => self.ship(|line| line.open.min((line.id == self.goods(product).id).into())),
+            Event::ShipPiece(product) => {
+                self.ship(|line| line.open.min((line.id == self.goods(product).id).into()))
+            }
             Event::Return(product) => self.take_back(&self.goods(product), 1),
             Event::Invoice if self.is_confirmed() => self.invoice(),
             Event::EditInErp(edit) => self.edit(edit),
@@ -201,17 +224,27 @@ impl<'a> Sale<'a> {
             _ if self.is_cancelled() => {}
             ErpEdit::Discount if !is_invoiced => self.discount_shipping(40),
             ErpEdit::AddLine if self.line(ADDED).code.is_empty() => {
-                let product = self.tenant.odoo.id(&format!("product_product WHERE default_code = '{ADDED}'"));
+                let product = self
+                    .tenant
+                    .odoo
+                    .id(&format!("product_product WHERE default_code = '{ADDED}'"));
                 let line = json!({"order_id": self.head.id, "product_id": product, "price_unit": 7, "tax_ids": []});
                 self.create("sale.order.line", &line);
             }
             ErpEdit::Strike(product) if self.goods(product).open > 0 => {
                 let line = self.goods(product);
-                self.call("sale.order.line/write", &[line.id], json!({"vals": line.with_quantity(line.qty - 1)}));
+                self.call(
+                    "sale.order.line/write",
+                    &[line.id],
+                    json!({"vals": line.with_quantity(line.qty - 1)}),
+                );
             }
             ErpEdit::DropDelivery => {
                 for picking in self.tenant.odoo.lines("id", &self.open_transfers()) {
-                    self.press("stock.picking/action_cancel", picking.parse().expect("an id"));
+                    self.press(
+                        "stock.picking/action_cancel",
+                        picking.parse().expect("an id"),
+                    );
                 }
             }
             ErpEdit::ShipExtra(product) if self.goods(product).open > 0 => {
@@ -219,7 +252,12 @@ impl<'a> Sale<'a> {
             }
             ErpEdit::Credit(amount) if is_invoiced => self.book(-100 * amount),
             ErpEdit::DeleteCreditNote => {
-                if let Some(note) = self.documents.iter().rfind(|note| note.total < 0).filter(|note| note.is_draft) {
+                if let Some(note) = self
+                    .documents
+                    .iter()
+                    .rfind(|note| note.total < 0)
+                    .filter(|note| note.is_draft)
+                {
                     self.press("account.move/unlink", note.id);
                 }
             }
@@ -228,11 +266,18 @@ impl<'a> Sale<'a> {
     }
 
     fn open_transfers(&self) -> String {
-        format!("stock_picking WHERE sale_id = {} AND {IS_OPEN}", self.head.id)
+        format!(
+            "stock_picking WHERE sale_id = {} AND {IS_OPEN}",
+            self.head.id
+        )
     }
 
     fn discount_shipping(&self, percent: i64) {
-        self.call("sale.order.line/write", &[self.line("SHIPPING").id], json!({"vals": {"discount": percent}}));
+        self.call(
+            "sale.order.line/write",
+            &[self.line("SHIPPING").id],
+            json!({"vals": {"discount": percent}}),
+        );
     }
 
     /// Takes back a discount or an added line, and otherwise books what is left of their effect.
@@ -249,8 +294,13 @@ impl<'a> Sale<'a> {
 
     /// Sets what the open delivery holds of a line, and the line's own quantity.
     pub fn set_quantities(&self, line: &Line, open: i64, qty: i64) {
-        self.call("sale.order.line/write", &[line.id], json!({"vals": line.with_quantity(line.kept + open)}));
-        let only_the_line = json!({"vals": line.with_quantity(qty), "context": {"skip_procurement": true}});
+        self.call(
+            "sale.order.line/write",
+            &[line.id],
+            json!({"vals": line.with_quantity(line.kept + open)}),
+        );
+        let only_the_line =
+            json!({"vals": line.with_quantity(qty), "context": {"skip_procurement": true}});
         self.call("sale.order.line/write", &[line.id], only_the_line);
     }
 
@@ -270,7 +320,11 @@ impl<'a> Sale<'a> {
             let mut rest = pieces(line);
             let mut moves = self.moves(line, IS_OPEN);
             while let Some(one) = moves.pop() {
-                let qty = if moves.is_empty() { rest } else { rest.min(one.qty) };
+                let qty = if moves.is_empty() {
+                    rest
+                } else {
+                    rest.min(one.qty)
+                };
                 rest -= qty;
                 quantities.push(Move { qty, ..one });
             }
@@ -279,9 +333,16 @@ impl<'a> Sale<'a> {
         for parcel in quantities.chunk_by(|one, other| one.picking_id == other.picking_id) {
             if parcel.iter().any(|one| one.qty > 0) {
                 for one in parcel {
-                    self.call("stock.move/write", &[one.id], json!({"vals": {"quantity": one.qty}}));
+                    self.call(
+                        "stock.move/write",
+                        &[one.id],
+                        json!({"vals": {"quantity": one.qty}}),
+                    );
                 }
-                assert_eq!(self.press("stock.picking/button_validate", parcel[0].picking_id), true);
+                assert_eq!(
+                    self.press("stock.picking/button_validate", parcel[0].picking_id),
+                    true
+                );
             }
         }
     }
@@ -289,31 +350,58 @@ impl<'a> Sale<'a> {
     /// Receives up to so many pieces of a line from the customer.
     pub fn take_back(&self, line: &Line, most: i64) {
         let qty = most.min(line.kept);
-        let Some(left) = self.moves(line, "state = 'done'").pop().filter(|_| qty > 0) else { return };
-        let row =
-            json!([0, 0, {"move_id": left.id, "product_id": left.product_id, "quantity": qty, "to_refund": true}]);
+        let Some(left) = self.moves(line, "state = 'done'").pop().filter(|_| qty > 0) else {
+            return;
+        };
+        let row = json!([0, 0, {"move_id": left.id, "product_id": left.product_id, "quantity": qty, "to_refund": true}]);
         // Odoo 17 computes no return location for a wizard that is created with its rows.
-        let wizard = self.create("stock.return.picking", &json!({"picking_id": left.picking_id}));
-        self.call("stock.return.picking/write", &[wizard], json!({"vals": {"product_return_moves": [[5], row]}}));
+        let wizard = self.create(
+            "stock.return.picking",
+            &json!({"picking_id": left.picking_id}),
+        );
+        self.call(
+            "stock.return.picking/write",
+            &[wizard],
+            json!({"vals": {"product_return_moves": [[5], row]}}),
+        );
         self.press("stock.return.picking/action_create_returns", wizard);
-        self.call("stock.move/write", &[self.tenant.odoo.id("stock_move")], json!({"vals": {"quantity": qty}}));
-        assert_eq!(self.press("stock.picking/button_validate", self.tenant.odoo.id("stock_picking")), true);
+        self.call(
+            "stock.move/write",
+            &[self.tenant.odoo.id("stock_move")],
+            json!({"vals": {"quantity": qty}}),
+        );
+        assert_eq!(
+            self.press(
+                "stock.picking/button_validate",
+                self.tenant.odoo.id("stock_picking")
+            ),
+            true
+        );
     }
 
     /// Invoices what is *To Invoice*, and posts the drafts.
     fn invoice(&self) {
         if self.lines.iter().any(|line| line.to_invoice != 0) {
-            let wizard = self.create("sale.advance.payment.inv", &json!({"sale_order_ids": [self.head.id]}));
+            let wizard = self.create(
+                "sale.advance.payment.inv",
+                &json!({"sale_order_ids": [self.head.id]}),
+            );
             self.press("sale.advance.payment.inv/create_invoices", wizard);
         }
-        for draft in documents(self.tenant, &self.head.name).iter().filter(|document| document.is_draft) {
+        for draft in documents(self.tenant, &self.head.name)
+            .iter()
+            .filter(|document| document.is_draft)
+        {
             self.press("account.move/action_post", draft.id);
         }
     }
 
     /// Drafts a credit note for an amount below zero, and otherwise the reversal of one.
     pub fn book(&self, cents: i64) {
-        let reversed = self.documents.iter().rfind(|document| document.total.signum() == -cents.signum());
+        let reversed = self
+            .documents
+            .iter()
+            .rfind(|document| document.total.signum() == -cents.signum());
         let price = euros(cents.abs());
         let document = json!({
             "move_type": if cents < 0 { "out_refund" } else { "out_invoice" },
@@ -329,6 +417,8 @@ impl<'a> Sale<'a> {
 impl fmt::Display for Sale<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "  {:?}\n  {:?}", self.head, self.documents)?;
-        self.lines.iter().try_for_each(|line| writeln!(f, "  {line:?}"))
+        self.lines
+            .iter()
+            .try_for_each(|line| writeln!(f, "  {line:?}"))
     }
 }

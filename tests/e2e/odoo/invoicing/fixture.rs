@@ -15,15 +15,20 @@ pub const ON_DELIVERY: &str = "BULK";
 
 /// So many pieces for 11.90 each, with shipping for 5.95.
 pub fn order(sku: &str, qty: i64) -> Value {
-    let goods = json!({"lineId": "a", "sku": sku, "qty": qty, "unitPrice": "10", "taxes": [{"rate": 19}]});
-    let shipping =
-        json!({"lineId": "s", "kind": "shipping", "name": "Post", "qty": 1, "unitPrice": "5", "taxes": [{"rate": 19}]});
+    let goods =
+        json!({"lineId": "a", "sku": sku, "qty": qty, "unitPrice": "10", "taxes": [{"rate": 19}]});
+    let shipping = json!({"lineId": "s", "kind": "shipping", "name": "Post", "qty": 1, "unitPrice": "5", "taxes": [{"rate": 19}]});
     json!({"items": [goods, shipping], "totals": {"gross": Decimal::new(11_90 * qty + 5_95, 2).to_string()}})
 }
 
 /// Completes an order as [`Tenant::order`] does.
 pub fn named(number: &str, mut order: Value) -> Value {
-    for (field, text) in [("channel", "web"), ("externalOrderId", number), ("customerId", "c"), ("currency", "EUR")] {
+    for (field, text) in [
+        ("channel", "web"),
+        ("externalOrderId", number),
+        ("customerId", "c"),
+        ("currency", "EUR"),
+    ] {
         order[field] = json!(text);
     }
     order
@@ -49,8 +54,11 @@ impl<'a> Firm<'a> {
     /// Runs `erp set` with these further options, and `erp check`. Returns what the check prints.
     pub fn connect(&self, options: &[&str]) -> String {
         let run = |command: &str, options: &[&str]| {
-            let arguments: Vec<&str> =
-                command.split(' ').chain(["--tenant", TENANT]).chain(options.iter().copied()).collect();
+            let arguments: Vec<&str> = command
+                .split(' ')
+                .chain(["--tenant", TENANT])
+                .chain(options.iter().copied())
+                .collect();
             let output = process::run(self.world.database().url(), &arguments, &settings());
             assert!(output.status.success(), "{output:?}");
             String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text")
@@ -72,24 +80,36 @@ impl<'a> Firm<'a> {
     /// charts. Returns the ids of the tax and of the position's revenue account.
     pub fn prepare_exports(&self) -> (Value, Value) {
         let tenant = &self.tenant;
-        let revenue = tenant.odoo.lines("id", "account_account WHERE account_type = 'income'");
-        let account =
-            tenant.create("account.account", &json!({"name": "Exports", "code": "8120", "account_type": "income"}));
-        let tax = tenant.create("account.tax", &json!({"name": "Export", "amount": 0, "type_tax_use": "sale"}));
-        let mapping =
-            |id: &String| json!([0, 0, {"account_src_id": id.parse::<i64>().ok(), "account_dest_id": account}]);
+        let revenue = tenant
+            .odoo
+            .lines("id", "account_account WHERE account_type = 'income'");
+        let account = tenant.create(
+            "account.account",
+            &json!({"name": "Exports", "code": "8120", "account_type": "income"}),
+        );
+        let tax = tenant.create(
+            "account.tax",
+            &json!({"name": "Export", "amount": 0, "type_tax_use": "sale"}),
+        );
+        let mapping = |id: &String| json!([0, 0, {"account_src_id": id.parse::<i64>().ok(), "account_dest_id": account}]);
         let pair = json!([0, 0, {"tax_src_id": tenant.odoo.id("account_tax WHERE amount = 19"), "tax_dest_id": tax}]);
         let link = if Odoo::version() < 19 { &pair } else { &tax };
         let accounts: Value = revenue.iter().map(mapping).collect();
-        tenant
-            .create("account.fiscal.position", &json!({"name": "Export", "tax_ids": [link], "account_ids": accounts}));
+        tenant.create(
+            "account.fiscal.position",
+            &json!({"name": "Export", "tax_ids": [link], "account_ids": accounts}),
+        );
         (tax, account)
     }
 
     /// A customer orders this, and pays by card. Returns the order's id.
     pub async fn buy(&self, number: &str, order: Value) -> String {
         let order_id = self.tenant.order(number, order.clone()).await;
-        self.pay(&order_id, order["totals"]["gross"].as_str().expect("an amount")).await;
+        self.pay(
+            &order_id,
+            order["totals"]["gross"].as_str().expect("an amount"),
+        )
+        .await;
         order_id
     }
 
@@ -101,26 +121,35 @@ impl<'a> Firm<'a> {
     }
 
     pub async fn pay(&self, order_id: &str, amount: &str) {
-        let payment = json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": "card"});
-        self.tenant.shop.post("/v1/payments", &format!("{order_id}-{amount}"), &payment).await.expect(201);
+        let payment =
+            json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": "card"});
+        self.tenant
+            .shop
+            .post("/v1/payments", &format!("{order_id}-{amount}"), &payment)
+            .await
+            .expect(201);
     }
 
     pub async fn refund(&self, order_id: &str, name: &str, amount: &str, pieces: i64) {
         let items = Vec::from_iter((pieces > 0).then(|| json!({"lineId": "a", "qty": pieces})));
-        let refund =
-            json!({"orderId": order_id, "externalRefundId": name, "amount": amount, "currency": "EUR", "items": items});
-        self.tenant.shop.post("/v1/refunds", &format!("{order_id}-{name}"), &refund).await.expect(201);
+        let refund = json!({"orderId": order_id, "externalRefundId": name, "amount": amount, "currency": "EUR", "items": items});
+        self.tenant
+            .shop
+            .post("/v1/refunds", &format!("{order_id}-{name}"), &refund)
+            .await
+            .expect(201);
     }
 
     /// The id of the customer who has paid.
     pub fn customer(&self) -> i64 {
-        self.tenant.odoo.id("res_partner WHERE id IN (SELECT partner_id FROM account_payment)")
+        self.tenant
+            .odoo
+            .id("res_partner WHERE id IN (SELECT partner_id FROM account_payment)")
     }
 
     /// The accountant books a payment to the customer.
     pub fn pay_out_by_hand(&self, amount: u32, memo: &str) {
-        let payment =
-            json!({"payment_type": "outbound", "partner_id": self.customer(), "amount": amount, "memo": memo});
+        let payment = json!({"payment_type": "outbound", "partner_id": self.customer(), "amount": amount, "memo": memo});
         self.tenant.create("account.payment", &payment);
         self.tenant.press("account.payment", "action_post");
     }
@@ -131,15 +160,23 @@ impl<'a> Firm<'a> {
         let ids = [odoo.id("account_move WHERE move_type = 'out_refund'")];
         odoo.staff("account.move/action_post", &json!({"ids": ids}));
         let context = json!({"active_model": "account.move", "active_ids": ids});
-        odoo.staff("account.payment.register/create", &json!({"vals_list": [{}], "context": context}));
-        self.tenant.press("account.payment.register", "action_create_payments");
+        odoo.staff(
+            "account.payment.register/create",
+            &json!({"vals_list": [{}], "context": context}),
+        );
+        self.tenant
+            .press("account.payment.register", "action_create_payments");
     }
 
     /// The accountant matches the receivable items that meet an SQL condition. Returns how many those are.
     pub fn match_receivables(&self, condition: &str) -> usize {
-        const ACCOUNTS: &str = "SELECT id FROM account_account WHERE account_type = 'asset_receivable'";
+        const ACCOUNTS: &str =
+            "SELECT id FROM account_account WHERE account_type = 'asset_receivable'";
         let odoo = &self.tenant.odoo;
-        let items = odoo.lines("id", &format!("account_move_line WHERE account_id IN ({ACCOUNTS}) AND ({condition})"));
+        let items = odoo.lines(
+            "id",
+            &format!("account_move_line WHERE account_id IN ({ACCOUNTS}) AND ({condition})"),
+        );
         let items: Vec<i64> = items.iter().map(|id| id.parse().expect("an id")).collect();
         odoo.staff("account.move.line/reconcile", &json!({"ids": items}));
         items.len()
@@ -181,12 +218,21 @@ impl<'a> Firm<'a> {
         ));
         let open: Vec<&str> = open.iter().filter_map(|row| row["code"].as_str()).collect();
         let found = format!("{} | {}", documents.join(", "), payments.join(", "));
-        assert_eq!((found.as_str(), open.as_slice()), (books, issues), "{}", self.failures());
+        assert_eq!(
+            (found.as_str(), open.as_slice()),
+            (books, issues),
+            "{}",
+            self.failures()
+        );
     }
 
     /// What has gone wrong, for the message of an assertion.
     pub fn failures(&self) -> String {
         let attempts = self.world.rows("SELECT DISTINCT detail FROM attempts");
-        format!("{attempts:?} {:?}", self.world.rows("SELECT external_order_id, code, params FROM issues"))
+        format!(
+            "{attempts:?} {:?}",
+            self.world
+                .rows("SELECT external_order_id, code, params FROM issues")
+        )
     }
 }

@@ -37,7 +37,15 @@ const STORIES: [Story; 7] = [
     Story::AllReturned,
 ];
 
-const WRITES: [&str; 7] = ["/load", "/write", "/create", "/action_", "/button_", "/reconcile", "/message_post"];
+const WRITES: [&str; 7] = [
+    "/load",
+    "/write",
+    "/create",
+    "/action_",
+    "/button_",
+    "/reconcile",
+    "/message_post",
+];
 
 struct Purchase {
     number: String,
@@ -65,14 +73,22 @@ impl Purchase {
 
     async fn refund(&mut self, firm: &Firm<'_>, amount: Decimal, pieces: i64) {
         self.net_paid -= amount;
-        firm.refund(&self.order_id, &self.net_paid.to_string(), &amount.to_string(), pieces).await;
+        firm.refund(
+            &self.order_id,
+            &self.net_paid.to_string(),
+            &amount.to_string(),
+            pieces,
+        )
+        .await;
     }
 
     async fn before_shipping(&mut self, firm: &Firm<'_>) {
         match self.story {
             Story::PieceRefundedBeforeShipping => self.refund(firm, self.price, 1).await,
             Story::ReducedAndRepaid => {
-                firm.tenant.submit::<AmendOrder>(&self.order_id, &named(&self.number, self.order(2))).await;
+                firm.tenant
+                    .submit::<AmendOrder>(&self.order_id, &named(&self.number, self.order(2)))
+                    .await;
                 self.refund(firm, self.price, 0).await;
             }
             Story::CalledOff => {
@@ -86,7 +102,9 @@ impl Purchase {
     fn ship(&self, firm: &Firm<'_>) {
         match self.story {
             Story::CalledOff => {}
-            Story::PieceRefundedBeforeShipping | Story::ReducedAndRepaid => firm.tenant.ship(&self.number, 2, "JD1"),
+            Story::PieceRefundedBeforeShipping | Story::ReducedAndRepaid => {
+                firm.tenant.ship(&self.number, 2, "JD1")
+            }
             _ => firm.tenant.ship(&self.number, 3, "JD1"),
         }
     }
@@ -110,11 +128,18 @@ impl Purchase {
     }
 
     fn take_back(&self, Firm { tenant, .. }: &Firm<'_>, qty: u32) {
-        let sale = tenant.odoo.id(&format!("sale_order WHERE origin = 'web/{}'", self.number));
-        let parcel = tenant.odoo.id(&format!("stock_picking WHERE sale_id = {sale}"));
+        let sale = tenant
+            .odoo
+            .id(&format!("sale_order WHERE origin = 'web/{}'", self.number));
+        let parcel = tenant
+            .odoo
+            .id(&format!("stock_picking WHERE sale_id = {sale}"));
         tenant.create("stock.return.picking", &json!({"picking_id": parcel}));
         let line = tenant.odoo.id("stock_return_picking_line");
-        tenant.odoo.staff("stock.return.picking.line/write", &json!({"ids": [line], "vals": {"quantity": qty}}));
+        tenant.odoo.staff(
+            "stock.return.picking.line/write",
+            &json!({"ids": [line], "vals": {"quantity": qty}}),
+        );
         tenant.press("stock.return.picking", "action_create_returns");
         tenant.validate(tenant.odoo.id("stock_picking"), qty, "BACK");
     }
@@ -125,7 +150,10 @@ async fn kill_while_invoicing(Firm { world, tenant }: &Firm<'_>) {
     assert_eq!(tenant.poll().await, None);
     make_due(world);
     tenant.proxy.hold("create_invoices");
-    let relay = Process::relay(world.database().url(), &[&settings()[..], &support::relay::FAST[3..]].concat());
+    let relay = Process::relay(
+        world.database().url(),
+        &[&settings()[..], &support::relay::FAST[3..]].concat(),
+    );
     tenant.proxy.until_held().await;
     relay.kill();
     end_leases(world);
@@ -147,7 +175,11 @@ async fn trade(world: &World, mode: &str, count: usize) {
             number: number.to_string(),
             order_id: String::new(),
             story,
-            sku: if number % 4 == 1 { ON_DELIVERY } else { ON_ORDER },
+            sku: if number % 4 == 1 {
+                ON_DELIVERY
+            } else {
+                ON_ORDER
+            },
             price: Decimal::new(random.i64(3_00..60_00), 2),
             rate: if random.bool() { 7 } else { 19 },
             net_paid: Decimal::ZERO,
@@ -181,7 +213,14 @@ fn audit(firm: &Firm<'_>, mode: &str, purchases: &[Purchase]) {
          UNION ALL SELECT comparison FROM order_checks WHERE verdict <> 'agrees'",
     );
     let mut wrong: Vec<String> = open.iter().map(|row| row["text"].to_string()).collect();
-    for Purchase { number, story, sku, net_paid, .. } in purchases {
+    for Purchase {
+        number,
+        story,
+        sku,
+        net_paid,
+        ..
+    } in purchases
+    {
         let invoices = u8::from(*story != Story::CalledOff || (mode, *sku) == ("paid", ON_ORDER));
         let found = odoo.lines(
             "(SELECT count(*) FROM account_move WHERE invoice_origin = sale.name AND move_type = 'out_invoice'), \
@@ -191,25 +230,37 @@ fn audit(firm: &Firm<'_>, mode: &str, purchases: &[Purchase]) {
         );
         let expected = format!("{invoices} {net_paid:.2}");
         if found.concat() != expected {
-            wrong.push(format!("order {number} has {found:?} as invoices and card journal, not {expected}"));
+            wrong.push(format!(
+                "order {number} has {found:?} as invoices and card journal, not {expected}"
+            ));
         }
     }
     let receivable = "account_move_line WHERE parent_state = 'posted' AND amount_residual <> 0 \
         AND account_id IN (SELECT id FROM account_account WHERE account_type = 'asset_receivable')";
     wrong.extend(odoo.lines("move_name, ref, amount_residual", receivable));
     let service = odoo.id("res_users WHERE login = 'service'");
-    wrong.extend(odoo.lines("ref", &format!("account_move WHERE state = 'draft' OR create_uid <> {service}")));
+    wrong.extend(odoo.lines(
+        "ref",
+        &format!("account_move WHERE state = 'draft' OR create_uid <> {service}"),
+    ));
     assert!(tenant.proxy.faults() > 0);
     let entries = odoo.database.count("account_move WHERE state = 'posted'");
-    println!("{mode}: {} orders, {entries} posted entries, {} lost responses", purchases.len(), tenant.proxy.faults());
+    println!(
+        "{mode}: {} orders, {entries} posted entries, {} lost responses",
+        purchases.len(),
+        tenant.proxy.faults()
+    );
     assert_eq!(wrong, [""; 0], "{}", firm.failures());
 }
 
 fn prove(mode: &str) {
     #[expect(clippy::disallowed_methods, reason = "an option of `make test-odoo`")]
-    let count = std::env::var("PURCHASES").map_or(STORIES.len(), |text| text.parse().expect("a whole number"));
+    let count = std::env::var("PURCHASES")
+        .map_or(STORIES.len(), |text| text.parse().expect("a whole number"));
     let limit = Duration::from_mins(15 + count as u64);
-    prove_within(limit, Dialect::Postgres, async |world| trade(&world, mode, count).await);
+    prove_within(limit, Dialect::Postgres, async |world| {
+        trade(&world, mode, count).await
+    });
 }
 
 #[test]

@@ -13,14 +13,23 @@ use super::{examples_of, faults, made, operation_of, operations, resolved, store
 #[test]
 fn the_stored_spec_is_up_to_date() {
     let same = stored("openapi/openapi.json") == api::openapi::default_text();
-    assert!(same, "openapi/openapi.json is out of date: run `make openapi` and review the diff");
+    assert!(
+        same,
+        "openapi/openapi.json is out of date: run `make openapi` and review the diff"
+    );
 }
 
 #[test]
 fn the_spec_and_the_route_list_are_equal() {
     let document = made();
-    let mut documented: Vec<_> = operations(&document).into_iter().map(|(method, path, _)| (method, path)).collect();
-    let mut routes: Vec<_> = api::routes::list().into_iter().map(|(method, path)| (method.to_string(), path)).collect();
+    let mut documented: Vec<_> = operations(&document)
+        .into_iter()
+        .map(|(method, path, _)| (method, path))
+        .collect();
+    let mut routes: Vec<_> = api::routes::list()
+        .into_iter()
+        .map(|(method, path)| (method.to_string(), path))
+        .collect();
     documented.sort();
     routes.sort();
     assert_eq!(documented, routes);
@@ -29,8 +38,14 @@ fn the_spec_and_the_route_list_are_equal() {
 #[test]
 fn every_route_that_writes_is_a_listed_command_or_the_shop_webhook() {
     let routes = api::routes::list();
-    let writes = routes.iter().map(|(method, path)| (method.as_str(), *path)).filter(|(method, _)| *method != "GET");
-    let commands = SPECS.iter().map(|spec| (spec.method.as_str(), spec.route)).chain([("POST", "/v1/shops/{path}")]);
+    let writes = routes
+        .iter()
+        .map(|(method, path)| (method.as_str(), *path))
+        .filter(|(method, _)| *method != "GET");
+    let commands = SPECS
+        .iter()
+        .map(|spec| (spec.method.as_str(), spec.route))
+        .chain([("POST", "/v1/shops/{path}")]);
     assert_eq!(writes.collect::<BTreeSet<_>>(), commands.collect());
 }
 
@@ -39,25 +54,67 @@ fn every_command_documents_its_key_ttl_and_conflicts() {
     let document = made();
     for spec in SPECS {
         let operation = operation_of(&document, spec);
-        for status in ["202", "400", "401", "403", "408", "409", "413", "415", "429", "500", "503"] {
-            assert!(operation["responses"][status].is_object(), "{}: {status} is not documented", spec.name);
+        for status in [
+            "202", "400", "401", "403", "408", "409", "413", "415", "429", "500", "503",
+        ] {
+            assert!(
+                operation["responses"][status].is_object(),
+                "{}: {status} is not documented",
+                spec.name
+            );
         }
-        let parameters = operation["parameters"].as_array().expect("a command has parameters");
-        let key = parameters.iter().map(|parameter| resolved(&document, parameter));
-        let key = key.filter(|parameter| parameter["name"] == "Idempotency-Key").collect::<Vec<_>>();
-        assert!(matches!(key.as_slice(), [key] if key["required"] == true), "{}", spec.name);
+        let parameters = operation["parameters"]
+            .as_array()
+            .expect("a command has parameters");
+        let key = parameters
+            .iter()
+            .map(|parameter| resolved(&document, parameter));
+        let key = key
+            .filter(|parameter| parameter["name"] == "Idempotency-Key")
+            .collect::<Vec<_>>();
+        assert!(
+            matches!(key.as_slice(), [key] if key["required"] == true),
+            "{}",
+            spec.name
+        );
 
-        let description = operation["description"].as_str().expect("a command has a description");
-        for expected in ["TTL", "7 days by default", "IdempotencyKeyConflict", spec.scope] {
-            assert!(description.contains(expected), "{}: the description lacks {expected}", spec.name);
+        let description = operation["description"]
+            .as_str()
+            .expect("a command has a description");
+        for expected in [
+            "TTL",
+            "7 days by default",
+            "IdempotencyKeyConflict",
+            spec.scope,
+        ] {
+            assert!(
+                description.contains(expected),
+                "{}: the description lacks {expected}",
+                spec.name
+            );
         }
-        let conflicts = examples_of(&document, &operation["responses"]["409"]["content"]["application/problem+json"]);
-        assert_eq!(conflicts[0]["details"][0]["code"], "Differs", "{}", spec.name);
-        assert_eq!(conflicts[0]["error"], "IdempotencyKeyConflict", "{}", spec.name);
+        let conflicts = examples_of(
+            &document,
+            &operation["responses"]["409"]["content"]["application/problem+json"],
+        );
+        assert_eq!(
+            conflicts[0]["details"][0]["code"], "Differs",
+            "{}",
+            spec.name
+        );
+        assert_eq!(
+            conflicts[0]["error"], "IdempotencyKeyConflict",
+            "{}",
+            spec.name
+        );
 
         let body = &operation["requestBody"];
         let schema = format!("#/components/schemas/{}Input", spec.body.name);
-        assert_eq!(body["content"]["application/json"]["schema"]["$ref"], schema, "{}", spec.name);
+        assert_eq!(
+            body["content"]["application/json"]["schema"]["$ref"], schema,
+            "{}",
+            spec.name
+        );
         assert_eq!(body["required"], !spec.body_may_be_empty, "{}", spec.name);
     }
 }
@@ -65,9 +122,15 @@ fn every_command_documents_its_key_ttl_and_conflicts() {
 #[test]
 fn common_errors_are_defined_once() {
     let document = made();
-    for (method, path, operation) in operations(&document).into_iter().filter(|(_, path, _)| !is_public(path)) {
+    for (method, path, operation) in operations(&document)
+        .into_iter()
+        .filter(|(_, path, _)| !is_public(path))
+    {
         for status in ["401", "406", "429", "500", "503"] {
-            assert!(operation["responses"][status]["$ref"].is_string(), "{method} {path} {status}");
+            assert!(
+                operation["responses"][status]["$ref"].is_string(),
+                "{method} {path} {status}"
+            );
         }
     }
 }
@@ -81,7 +144,11 @@ fn the_error_codes_are_an_open_list_of_the_catalogue() {
     let error = &made()["components"]["schemas"]["Problem"]["properties"]["error"];
     let names: Vec<&str> = CATALOGUE.iter().map(|entry| entry.name).collect();
     assert_eq!(error["x-extensible-enum"], json!(names));
-    assert_eq!(error.get("enum"), None, "a generated client would reject a new code");
+    assert_eq!(
+        error.get("enum"),
+        None,
+        "a generated client would reject a new code"
+    );
 }
 
 #[test]
@@ -89,12 +156,23 @@ fn operation_ids_are_unique_and_only_public_routes_need_no_api_key() {
     let document = made();
     let mut names = BTreeSet::new();
     for (_, path, operation) in operations(&document) {
-        let name = operation["operationId"].as_str().expect("an operation has an id");
+        let name = operation["operationId"]
+            .as_str()
+            .expect("an operation has an id");
         assert!(names.insert(name), "{name} names two operations");
-        let needs = operation["security"].as_array().expect("an operation says what it needs");
-        assert_eq!(needs.iter().all(|need| need.get("apiKey").is_some()), !is_public(path), "{path}");
+        let needs = operation["security"]
+            .as_array()
+            .expect("an operation says what it needs");
+        assert_eq!(
+            needs.iter().all(|need| need.get("apiKey").is_some()),
+            !is_public(path),
+            "{path}"
+        );
     }
-    assert_eq!(document["components"]["securitySchemes"]["apiKey"]["scheme"], "bearer");
+    assert_eq!(
+        document["components"]["securitySchemes"]["apiKey"]["scheme"],
+        "bearer"
+    );
 }
 
 #[test]
@@ -106,9 +184,13 @@ fn every_reference_resolves() {
                     resolved(document, value);
                     *followed += 1;
                 }
-                fields.values().for_each(|field| follow(document, field, followed));
+                fields
+                    .values()
+                    .for_each(|field| follow(document, field, followed));
             }
-            Value::Array(elements) => elements.iter().for_each(|element| follow(document, element, followed)),
+            Value::Array(elements) => elements
+                .iter()
+                .for_each(|element| follow(document, element, followed)),
             _ => {}
         }
     }
@@ -124,16 +206,34 @@ fn the_key_pattern_accepts_what_the_service_accepts() {
     let (too_long, quoted) = (format!("{longest}x"), format!("\"{longest}\""));
     let quoted_too_long = format!("\"{too_long}\"");
     let escaped = format!("\"{}\"", r"\\".repeat(255));
-    let mut values: Vec<String> = (0_u8..=127).map(|byte| char::from(byte).to_string()).collect();
+    let mut values: Vec<String> = (0_u8..=127)
+        .map(|byte| char::from(byte).to_string())
+        .collect();
     values.extend((0_u8..=127).map(|byte| format!("a{}b", char::from(byte))));
     values.extend((0_u8..=127).map(|byte| format!("\"a{}b\"", char::from(byte))));
     values.extend([longest, too_long, quoted, quoted_too_long, escaped]);
-    let more =
-        ["", "\"\"", "\"a", "a\"", "\"a\"b", "\"a\\b\"", "\"a\\\"\"", "\"a\\\\\"", "\"\\\"", "ä", "8e03978e-40d5"];
+    let more = [
+        "",
+        "\"\"",
+        "\"a",
+        "a\"",
+        "\"a\"b",
+        "\"a\\b\"",
+        "\"a\\\"\"",
+        "\"a\\\\\"",
+        "\"\\\"",
+        "ä",
+        "8e03978e-40d5",
+    ];
     values.extend(more.map(str::to_owned));
     for value in &values {
         // Blanks around a value are no part of it, and a pattern sees them.
-        let service_takes = value.trim() == value && IdempotencyKey::from_headers(&[value.as_bytes()]).is_ok();
-        assert_eq!(faults(&json!({}), &schema, &json!(value)).is_empty(), service_takes, "{value:?}");
+        let service_takes =
+            value.trim() == value && IdempotencyKey::from_headers(&[value.as_bytes()]).is_ok();
+        assert_eq!(
+            faults(&json!({}), &schema, &json!(value)).is_empty(),
+            service_takes,
+            "{value:?}"
+        );
     }
 }

@@ -40,10 +40,17 @@ fn page() -> String {
             Storage::NotStored => "no",
         };
         let (name, status, title, advice) = (entry.name, entry.status, entry.title, entry.advice);
-        writeln!(page, "| `{name}` | {status} | {retry} | {recorded} | {title} | {advice} |")
-            .expect("writing to a String cannot fail");
+        writeln!(
+            page,
+            "| `{name}` | {status} | {retry} | {recorded} | {title} | {advice} |"
+        )
+        .expect("writing to a String cannot fail");
     }
-    let codes = code::ALL.iter().map(|code| format!("`{code}`")).collect::<Vec<_>>().join(", ");
+    let codes = code::ALL
+        .iter()
+        .map(|code| format!("`{code}`"))
+        .collect::<Vec<_>>()
+        .join(", ");
     page + DETAILS + codes.as_str() + ".\n"
 }
 
@@ -53,6 +60,9 @@ fn the_errors_page_matches_the_catalogue() {
     if stored("docs/errors.md") != page {
         let right = Path::new(env!("CARGO_TARGET_TMPDIR")).join("errors.md");
         fs::write(&right, page).expect("the target directory is writable");
-        panic!("docs/errors.md is out of date: copy {} over it and review the diff", right.display());
+        panic!(
+            "docs/errors.md is out of date: copy {} over it and review the diff",
+            right.display()
+        );
     }
 }

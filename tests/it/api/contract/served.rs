@@ -15,7 +15,14 @@ use support::orders::smallest;
 use support::world::{World, prove};
 
 /// Headers of the transport and of CORS, which no operation declares.
-const OF_EVERY_ANSWER: &[&str] = &["content-type", "content-length", "date", "vary", "connection", "transfer-encoding"];
+const OF_EVERY_ANSWER: &[&str] = &[
+    "content-type",
+    "content-length",
+    "date",
+    "vary",
+    "connection",
+    "transfer-encoding",
+];
 
 /// Fails when the document does not declare this answer of an operation.
 #[track_caller]
@@ -23,12 +30,19 @@ fn assert_declared(document: &Value, method: &str, path: &str, answer: &Response
     let place = format!("{method} {path} {}", answer.status);
     let responses = &document["paths"][path][method.to_lowercase()]["responses"];
     let response = resolved(document, &responses[answer.status.as_str()]);
-    assert!(response.is_object(), "{place} is not declared: {}", answer.text());
-    let ours = |name: &str| !OF_EVERY_ANSWER.contains(&name) && !name.starts_with("access-control-");
+    assert!(
+        response.is_object(),
+        "{place} is not declared: {}",
+        answer.text()
+    );
+    let ours =
+        |name: &str| !OF_EVERY_ANSWER.contains(&name) && !name.starts_with("access-control-");
     for name in answer.headers.keys().filter(|name| ours(name.as_str())) {
-        let declared = response["headers"]
-            .as_object()
-            .is_some_and(|headers| headers.keys().any(|declared| declared.eq_ignore_ascii_case(name.as_str())));
+        let declared = response["headers"].as_object().is_some_and(|headers| {
+            headers
+                .keys()
+                .any(|declared| declared.eq_ignore_ascii_case(name.as_str()))
+        });
         assert!(declared, "{place}: the header {name} is not declared");
     }
     if answer.body.is_empty() {
@@ -53,39 +67,95 @@ fn everybody(world: &World) -> Caller {
 
 /// A path with every parameter replaced by the id of nothing.
 fn filled(path: &str) -> String {
-    path.split('/').map(|part| if part.starts_with('{') { "nothing" } else { part }).collect::<Vec<_>>().join("/")
+    path.split('/')
+        .map(|part| {
+            if part.starts_with('{') {
+                "nothing"
+            } else {
+                part
+            }
+        })
+        .collect::<Vec<_>>()
+        .join("/")
 }
 
 #[test]
 fn order_responses_match_the_spec() {
     on_sqlite(|world| async move {
         let (document, shop) = (closed(&made()), everybody(&world));
-        let order: Value = serde_json::from_str(&super::stored("tests/payloads/rich_order.json")).expect("JSON");
+        let order: Value =
+            serde_json::from_str(&super::stored("tests/payloads/rich_order.json")).expect("JSON");
         let first = shop.post("/v1/orders", "k1", &order).await.expect(201);
         assert_declared(&document, "POST", "/v1/orders", &first);
-        assert_declared(&document, "POST", "/v1/orders", &shop.post("/v1/orders", "k1", &order).await.expect(201));
-        assert_declared(&document, "POST", "/v1/orders", &shop.post("/v1/orders", "k2", &order).await.expect(409));
-        assert_declared(&document, "POST", "/v1/orders", &shop.post("/v1/orders", "k1", &json!({})).await.expect(409));
-        assert_declared(&document, "POST", "/v1/orders", &shop.post("/v1/orders", "k3", &json!({})).await.expect(400));
+        assert_declared(
+            &document,
+            "POST",
+            "/v1/orders",
+            &shop.post("/v1/orders", "k1", &order).await.expect(201),
+        );
+        assert_declared(
+            &document,
+            "POST",
+            "/v1/orders",
+            &shop.post("/v1/orders", "k2", &order).await.expect(409),
+        );
+        assert_declared(
+            &document,
+            "POST",
+            "/v1/orders",
+            &shop.post("/v1/orders", "k1", &json!({})).await.expect(409),
+        );
+        assert_declared(
+            &document,
+            "POST",
+            "/v1/orders",
+            &shop.post("/v1/orders", "k3", &json!({})).await.expect(400),
+        );
         let made = first.json();
-        let (order_path, operation_path) = (text(&made["links"]["self"]), text(&made["links"]["operation"]));
+        let (order_path, operation_path) = (
+            text(&made["links"]["self"]),
+            text(&made["links"]["operation"]),
+        );
         let read = shop.get(order_path).await.expect(200);
         assert_declared(&document, "GET", "/v1/orders/{orderId}", &read);
         let etag = read.header("etag").expect("an order has a version");
-        let unchanged = send(shop.request(Method::GET, order_path).header("If-None-Match", etag)).await.expect(304);
+        let unchanged = send(
+            shop.request(Method::GET, order_path)
+                .header("If-None-Match", etag),
+        )
+        .await
+        .expect(304);
         assert_declared(&document, "GET", "/v1/orders/{orderId}", &unchanged);
-        assert_declared(&document, "GET", "/v1/operations/{operationId}", &shop.get(operation_path).await.expect(200));
-        let waited = send(shop.request(Method::GET, operation_path).header("Prefer", "wait=0")).await.expect(200);
+        assert_declared(
+            &document,
+            "GET",
+            "/v1/operations/{operationId}",
+            &shop.get(operation_path).await.expect(200),
+        );
+        let waited = send(
+            shop.request(Method::GET, operation_path)
+                .header("Prefer", "wait=0"),
+        )
+        .await
+        .expect(200);
         assert_declared(&document, "GET", "/v1/operations/{operationId}", &waited);
         for list in ["/v1/orders", "/v1/operations"] {
             assert_declared(&document, "GET", list, &shop.get(list).await.expect(200));
-            assert_declared(&document, "GET", list, &shop.get(&format!("{list}?limit=0&x=y")).await.expect(400));
+            assert_declared(
+                &document,
+                "GET",
+                list,
+                &shop.get(&format!("{list}?limit=0&x=y")).await.expect(400),
+            );
         }
     });
 }
 
 fn body_examples<'a>(document: &'a Value, command: &Spec) -> Vec<&'a Value> {
-    examples_of(document, &operation_of(document, command)["requestBody"]["content"]["application/json"])
+    examples_of(
+        document,
+        &operation_of(document, command)["requestBody"]["content"]["application/json"],
+    )
 }
 
 fn text(value: &Value) -> &str {
@@ -106,7 +176,10 @@ fn every_operation_is_served_as_documented() {
             assert_declared(&document, &method, path, &known);
             // An unknown shop is `RouteNotFound` on purpose.
             if known.status.is_client_error() && path != "/v1/shops/{path}" {
-                assert!(!["RouteNotFound", "MethodNotAllowed"].contains(&known.error().as_str()), "{method} {path}");
+                assert!(
+                    !["RouteNotFound", "MethodNotAllowed"].contains(&known.error().as_str()),
+                    "{method} {path}"
+                );
             }
         }
     });
@@ -127,7 +200,13 @@ fn the_service_accepts_every_request_example() {
                 let answer = send(request.body(body.to_string())).await;
                 assert_declared(&document, spec.method.as_str(), spec.route, &answer);
                 // A 404 or 409 is fine, because the ids in the examples do not exist.
-                assert_ne!(answer.status, 400, "{} example {number}: {}", spec.name, answer.text());
+                assert_ne!(
+                    answer.status,
+                    400,
+                    "{} example {number}: {}",
+                    spec.name,
+                    answer.text()
+                );
             }
         }
     });
@@ -138,9 +217,14 @@ fn swagger_ui_can_replace_the_example_key_and_order_ids() {
     let document = made();
     let script = include_str!("../../../../src/api/openapi/swagger-initializer.js");
     assert!(document["components"]["parameters"]["Idempotency-Key"]["example"].is_string());
-    let orders = SPECS.iter().filter(|spec| ["orders.create", "orders.put"].contains(&spec.name));
+    let orders = SPECS
+        .iter()
+        .filter(|spec| ["orders.create", "orders.put"].contains(&spec.name));
     for order in orders.flat_map(|spec| body_examples(&document, spec)) {
-        assert!(text(&order["externalOrderId"]).starts_with("4821") && order["channel"].is_string(), "{order}");
+        assert!(
+            text(&order["externalOrderId"]).starts_with("4821") && order["channel"].is_string(),
+            "{order}"
+        );
     }
     assert!(script.contains(r#"replaceAll("4821", orders)"#), "{script}");
 }
@@ -148,21 +232,42 @@ fn swagger_ui_can_replace_the_example_key_and_order_ids() {
 #[test]
 fn the_served_spec_and_the_policy_state_the_configured_durations() {
     on_sqlite(|world| async move {
-        world.restart(&[("ORDERS_REPLAY_WINDOW", "3d"), ("ORDERS_WAIT_LIMIT", "1500ms")]).await;
-        let policy = world.shop().get("/v1/idempotency-policy").await.expect(200).json();
+        world
+            .restart(&[
+                ("ORDERS_REPLAY_WINDOW", "3d"),
+                ("ORDERS_WAIT_LIMIT", "1500ms"),
+            ])
+            .await;
+        let policy = world
+            .shop()
+            .get("/v1/idempotency-policy")
+            .await
+            .expect(200)
+            .json();
         assert_eq!(policy["replayWindow"], "P3D");
         assert_eq!(policy["replayWindowSeconds"], 259_200);
         assert_eq!(policy["keyMemory"], "P400D");
         assert_eq!(policy["waitLimit"], "PT1.5S");
-        let served = world.anonymous().get("/openapi.json").await.expect(200).json();
+        let served = world
+            .anonymous()
+            .get("/openapi.json")
+            .await
+            .expect(200)
+            .json();
         assert_eq!(served["x-idempotency"], policy);
-        let (configured, by_default) =
-            (served["info"]["description"].to_string(), made()["info"]["description"].to_string());
+        let (configured, by_default) = (
+            served["info"]["description"].to_string(),
+            made()["info"]["description"].to_string(),
+        );
         assert!(
-            configured.contains("TTL (3 days on this server)") && configured.contains("1s 500ms on this server"),
+            configured.contains("TTL (3 days on this server)")
+                && configured.contains("1s 500ms on this server"),
             "{configured}"
         );
-        assert!(by_default.contains("TTL (7 days by default)"), "{by_default}");
+        assert!(
+            by_default.contains("TTL (7 days by default)"),
+            "{by_default}"
+        );
         let create = text(&served["paths"]["/v1/orders"]["post"]["description"]);
         assert!(create.contains("3 days on this server"), "{create}");
     });
@@ -174,16 +279,26 @@ fn swagger_ui_is_served_with_all_its_assets() {
         let anonymous = world.anonymous();
         let redirect = anonymous.get("/docs").await.expect(308);
         assert_eq!(redirect.header("location"), Some("/docs/"));
-        assert_eq!(anonymous.get("/").await.expect(307).header("location"), Some("/docs/"));
+        assert_eq!(
+            anonymous.get("/").await.expect(307).header("location"),
+            Some("/docs/")
+        );
         let page = anonymous.get("/docs/").await.expect(200).text();
         let parts = page.split('"').filter(|part| part.starts_with("./"));
         let mut found = 0;
         for part in parts {
-            anonymous.get(&format!("/docs/{}", part.trim_start_matches("./"))).await.expect(200);
+            anonymous
+                .get(&format!("/docs/{}", part.trim_start_matches("./")))
+                .await
+                .expect(200);
             found += 1;
         }
         assert!(found >= 4, "{found} parts in {page}");
-        let initializer = anonymous.get("/docs/swagger-initializer.js").await.expect(200).text();
+        let initializer = anonymous
+            .get("/docs/swagger-initializer.js")
+            .await
+            .expect(200)
+            .text();
         assert!(initializer.contains("\"/openapi.json\""), "{initializer}");
         anonymous.get("/docs/nothing.js").await.expect(404);
     });
@@ -193,18 +308,42 @@ fn swagger_ui_is_served_with_all_its_assets() {
 fn locations_and_desk_links_stay_under_a_forwarded_prefix() {
     on_sqlite(|world| async move {
         let shop = world.shop();
-        let forward = |request: reqwest::RequestBuilder| send(request.header("x-forwarded-prefix", "/shop"));
-        let created = forward(shop.command(Method::POST, "/v1/orders", "one", &smallest())).await.expect(201);
-        let replayed = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
-        let path = replayed.header("location").expect("an order has a location");
-        assert_eq!(created.header("location"), Some(format!("/shop{path}").as_str()));
+        let forward =
+            |request: reqwest::RequestBuilder| send(request.header("x-forwarded-prefix", "/shop"));
+        let created = forward(shop.command(Method::POST, "/v1/orders", "one", &smallest()))
+            .await
+            .expect(201);
+        let replayed = shop
+            .post("/v1/orders", "one", &smallest())
+            .await
+            .expect(201);
+        let path = replayed
+            .header("location")
+            .expect("an order has a location");
+        assert_eq!(
+            created.header("location"),
+            Some(format!("/shop{path}").as_str())
+        );
         assert_eq!(created.text(), replayed.text());
 
-        let redirect = forward(shop.request(Method::GET, "/desk")).await.expect(303);
-        assert_eq!(redirect.header("location"), Some("/shop/desk/sign-in?back=%2Fdesk"));
-        let page = forward(shop.request(Method::GET, "/desk/sign-in")).await.expect(200).text();
+        let redirect = forward(shop.request(Method::GET, "/desk"))
+            .await
+            .expect(303);
+        assert_eq!(
+            redirect.header("location"),
+            Some("/shop/desk/sign-in?back=%2Fdesk")
+        );
+        let page = forward(shop.request(Method::GET, "/desk/sign-in"))
+            .await
+            .expect(200)
+            .text();
         // The way back gets its prefix later, as a `Location`.
-        for part in ["href=\"/shop/desk/", "src=\"/shop/desk/", "action=\"/shop/desk/", "value=\"/desk"] {
+        for part in [
+            "href=\"/shop/desk/",
+            "src=\"/shop/desk/",
+            "action=\"/shop/desk/",
+            "value=\"/desk",
+        ] {
             assert!(page.contains(part), "{part}: {page}");
         }
     });
@@ -217,19 +356,37 @@ fn the_documented_scope_is_the_enforced_scope() {
         for (method, path, operation) in operations(&document) {
             let status_with = async |scopes: &[&str]| {
                 let caller = world.caller("acme", "shop", scopes);
-                let request = caller.request(method.parse().expect("an HTTP method"), &filled(path));
-                send(request.header("Idempotency-Key", "k").json(&json!({}))).await.status
+                let request =
+                    caller.request(method.parse().expect("an HTTP method"), &filled(path));
+                send(request.header("Idempotency-Key", "k").json(&json!({})))
+                    .await
+                    .status
             };
             let documented = operation["security"][0]["apiKey"][0].as_str();
-            let others: Vec<&str> =
-                SCOPES.iter().map(|(name, _)| *name).filter(|name| Some(*name) != documented).collect();
+            let others: Vec<&str> = SCOPES
+                .iter()
+                .map(|(name, _)| *name)
+                .filter(|name| Some(*name) != documented)
+                .collect();
             if let Some(scope) = documented {
-                assert_eq!(status_with(&others).await, 403, "{method} {path} without {scope}");
-                assert_ne!(status_with(&[scope]).await, 403, "{method} {path} with only {scope}");
+                assert_eq!(
+                    status_with(&others).await,
+                    403,
+                    "{method} {path} without {scope}"
+                );
+                assert_ne!(
+                    status_with(&[scope]).await,
+                    403,
+                    "{method} {path} with only {scope}"
+                );
             } else {
                 // Any required scope would be missing from one of the two halves.
                 for half in others.chunks(others.len().div_ceil(2)) {
-                    assert_ne!(status_with(half).await, 403, "{method} {path} documents no scope");
+                    assert_ne!(
+                        status_with(half).await,
+                        403,
+                        "{method} {path} documents no scope"
+                    );
                 }
             }
         }
@@ -240,16 +397,27 @@ fn the_documented_scope_is_the_enforced_scope() {
 fn the_spec_is_compressed_for_clients_that_accept_gzip() {
     on_sqlite(|world| async move {
         let fetch = |encodings| {
-            send(world.anonymous().request(Method::GET, "/openapi.json").header("Accept-Encoding", encodings))
+            send(
+                world
+                    .anonymous()
+                    .request(Method::GET, "/openapi.json")
+                    .header("Accept-Encoding", encodings),
+            )
         };
         let plain = fetch("br, gzip;q=0").await.expect(200);
         assert_eq!(plain.header("content-encoding"), None);
 
         let compressed = fetch("gzip, deflate, br").await.expect(200);
         assert_eq!(compressed.header("content-encoding"), Some("gzip"));
-        assert!(compressed.header("vary").is_some_and(|vary| vary.contains("Accept-Encoding")));
+        assert!(
+            compressed
+                .header("vary")
+                .is_some_and(|vary| vary.contains("Accept-Encoding"))
+        );
         let mut decoded = String::new();
-        GzDecoder::new(&compressed.body[..]).read_to_string(&mut decoded).expect("valid gzip");
+        GzDecoder::new(&compressed.body[..])
+            .read_to_string(&mut decoded)
+            .expect("valid gzip");
         assert_eq!(decoded, plain.text());
     });
 }

@@ -52,12 +52,17 @@ impl Operation {
 
     /// Its codes, in the order of the catalogue.
     pub fn codes(&self) -> BTreeSet<Code> {
-        self.problems.values().flat_map(|declared| declared.codes.iter().copied()).collect()
+        self.problems
+            .values()
+            .flat_map(|declared| declared.codes.iter().copied())
+            .collect()
     }
 
     /// Whether the code is declared, under the status that the catalogue gives it.
     pub fn declares(&self, code: Code) -> bool {
-        self.problems.get(&code.entry().status).is_some_and(|declared| declared.codes.contains(&code))
+        self.problems
+            .get(&code.entry().status)
+            .is_some_and(|declared| declared.codes.contains(&code))
     }
 }
 
@@ -66,24 +71,46 @@ fn text(value: &Value) -> Option<String> {
 }
 
 fn problems(document: &Value, responses: &Value) -> BTreeMap<u16, Declared> {
-    let responses = responses.as_object().expect("an operation has answers").iter();
-    let numbered =
-        responses.map(|(status, response)| (status.parse().expect("a status"), resolved(document, response)));
-    numbered.filter(|(status, _)| *status >= 400).map(|(status, it)| (status, declared(document, status, it))).collect()
+    let responses = responses
+        .as_object()
+        .expect("an operation has answers")
+        .iter();
+    let numbered = responses.map(|(status, response)| {
+        (
+            status.parse().expect("a status"),
+            resolved(document, response),
+        )
+    });
+    numbered
+        .filter(|(status, _)| *status >= 400)
+        .map(|(status, it)| (status, declared(document, status, it)))
+        .collect()
 }
 
 /// One code for each example; an example says the same code and status as its place in the
 /// document.
 fn declared(document: &Value, status: u16, response: &Value) -> Declared {
     let content = &response["content"][PROBLEM_JSON];
-    assert_eq!(content["schema"], json!({"$ref": "#/components/schemas/Problem"}), "{status}");
-    let examples = content["examples"].as_object().expect("a problem has an example of each code");
+    assert_eq!(
+        content["schema"],
+        json!({"$ref": "#/components/schemas/Problem"}),
+        "{status}"
+    );
+    let examples = content["examples"]
+        .as_object()
+        .expect("a problem has an example of each code");
     let code = |(name, example): (&String, &Value)| {
         let example = &resolved(document, example)["value"];
-        assert_eq!((&example["error"], &example["status"]), (&json!(name), &json!(status)));
+        assert_eq!(
+            (&example["error"], &example["status"]),
+            (&json!(name), &json!(status))
+        );
         Code::named(name).unwrap_or_else(|| panic!("{name} is not in the catalogue"))
     };
-    let headers = response["headers"].as_object().into_iter().flat_map(|headers| headers.keys());
+    let headers = response["headers"]
+        .as_object()
+        .into_iter()
+        .flat_map(|headers| headers.keys());
     Declared {
         codes: examples.iter().map(code).collect(),
         headers: headers.map(|name| name.to_ascii_lowercase()).collect(),

@@ -11,7 +11,13 @@ use crate::api::contract::{closed, faults_by, validator};
 use support::http::Response;
 
 /// Headers of the transport, which no operation declares; those of CORS beside them.
-const OF_EVERY_ANSWER: &[&str] = &["connection", "content-length", "content-type", "date", "vary"];
+const OF_EVERY_ANSWER: &[&str] = &[
+    "connection",
+    "content-length",
+    "content-type",
+    "date",
+    "vary",
+];
 
 /// What has come so far.
 pub struct Ledger {
@@ -23,8 +29,15 @@ pub struct Ledger {
 impl Ledger {
     /// An empty one, for the problems of this document.
     pub fn of(document: &Value) -> Ledger {
-        let schema = validator(&closed(document), &json!({"$ref": "#/components/schemas/Problem"}));
-        Ledger { schema, met: BTreeSet::new(), headers: BTreeMap::new() }
+        let schema = validator(
+            &closed(document),
+            &json!({"$ref": "#/components/schemas/Problem"}),
+        );
+        Ledger {
+            schema,
+            met: BTreeSet::new(),
+            headers: BTreeMap::new(),
+        }
     }
 
     /// Says that `answer` is just the problem `code`, as it is declared for the operation, and
@@ -32,40 +45,93 @@ impl Ledger {
     pub fn note(&mut self, operation: &Operation, code: Code, answer: &Response) {
         let place = format!("{} {code:?}", operation.name);
         self.is_problem(&place, code, answer);
-        assert!(operation.declares(code), "{place} came, and is not declared: {}", answer.text());
+        assert!(
+            operation.declares(code),
+            "{place} came, and is not declared: {}",
+            answer.text()
+        );
         let status = code.entry().status;
         let declared = &operation.problems[&status].headers;
-        let ours = answer.headers.keys().map(reqwest::header::HeaderName::as_str);
+        let ours = answer
+            .headers
+            .keys()
+            .map(reqwest::header::HeaderName::as_str);
         let ours: BTreeSet<String> = ours
             .filter(|name| !OF_EVERY_ANSWER.contains(name) && !name.starts_with("access-control-"))
             .map(str::to_owned)
             .collect();
-        assert!(ours.is_subset(declared), "{place}: of {ours:?} only {declared:?} are declared");
-        self.headers.entry((operation.name.clone(), status)).or_default().extend(ours);
+        assert!(
+            ours.is_subset(declared),
+            "{place}: of {ours:?} only {declared:?} are declared"
+        );
+        self.headers
+            .entry((operation.name.clone(), status))
+            .or_default()
+            .extend(ours);
         self.met.insert((operation.name.clone(), code));
     }
 
     /// Says that `answer` is the problem `code` as the catalogue has it.
     pub fn is_problem(&self, place: &str, code: Code, answer: &Response) {
         let entry = code.entry();
-        assert_eq!(answer.status.as_u16(), entry.status, "{place}: {}", answer.text());
+        assert_eq!(
+            answer.status.as_u16(),
+            entry.status,
+            "{place}: {}",
+            answer.text()
+        );
         assert_eq!(answer.error(), entry.name, "{place}: {}", answer.text());
         let body = answer.json();
-        assert_eq!(faults_by(&self.schema, &body), Vec::<String>::new(), "{place}: {body:#}");
-        let said = (&body["status"], &body["title"], &body["message"], &body["type"]);
+        assert_eq!(
+            faults_by(&self.schema, &body),
+            Vec::<String>::new(),
+            "{place}: {body:#}"
+        );
+        let said = (
+            &body["status"],
+            &body["title"],
+            &body["message"],
+            &body["type"],
+        );
         let kind = format!("urn:order-service:problem:{}", entry.name);
-        assert_eq!(said, (&json!(entry.status), &json!(entry.title), &json!(entry.advice), &json!(kind)), "{place}");
+        assert_eq!(
+            said,
+            (
+                &json!(entry.status),
+                &json!(entry.title),
+                &json!(entry.advice),
+                &json!(kind)
+            ),
+            "{place}"
+        );
 
         let advised = entry.retry == Retry::SameKey;
-        let seconds = answer.header("retry-after").map(|text| text.parse::<u64>().expect("whole seconds"));
+        let seconds = answer
+            .header("retry-after")
+            .map(|text| text.parse::<u64>().expect("whole seconds"));
         let retry = json!({"advised": advised, "sameKey": advised, "afterSeconds": seconds});
         assert_eq!(body["retry"], retry, "{place}: the body and Retry-After");
-        assert!(seconds.is_none_or(|seconds| advised && seconds > 0), "{place}: {seconds:?}");
+        assert!(
+            seconds.is_none_or(|seconds| advised && seconds > 0),
+            "{place}: {seconds:?}"
+        );
         // Nobody knows when a mistake of ours is mended; whatever else passes, passes in a time
         // that can be told.
-        assert_eq!(seconds.is_some(), advised && code != Code::InternalError, "{place}: Retry-After");
-        assert_eq!(answer.header("www-authenticate").is_some(), code == Code::Unauthenticated, "{place}");
-        assert_eq!(answer.header("x-trace-id"), body["traceId"].as_str(), "{place}");
+        assert_eq!(
+            seconds.is_some(),
+            advised && code != Code::InternalError,
+            "{place}: Retry-After"
+        );
+        assert_eq!(
+            answer.header("www-authenticate").is_some(),
+            code == Code::Unauthenticated,
+            "{place}"
+        );
+        assert_eq!(
+            answer.header("x-trace-id"),
+            body["traceId"].as_str(),
+            "{place}"
+        );
     }
 
     /// Says that all has come that is declared, codes and headers, but for what `exempt` lets go.

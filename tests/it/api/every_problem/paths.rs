@@ -14,7 +14,14 @@ use support::world::{World, on_either_database};
 
 /// Every method of HTTP that asks for something (RFC 9110, section 9.3, and RFC 5789). OPTIONS is a
 /// question of browsers.
-const METHODS: [Method; 6] = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
+const METHODS: [Method; 6] = [
+    Method::GET,
+    Method::HEAD,
+    Method::POST,
+    Method::PUT,
+    Method::PATCH,
+    Method::DELETE,
+];
 
 /// The methods of every path of the document.
 fn methods_by_path(operations: &[Operation]) -> BTreeMap<&str, BTreeSet<&str>> {

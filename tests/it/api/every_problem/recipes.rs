@@ -32,7 +32,12 @@ pub struct Rejection {
 
 /// A read as a call.
 pub const fn get(path: &'static str) -> Call {
-    Call { method: "GET", path, headers: &[], body: "" }
+    Call {
+        method: "GET",
+        path,
+        headers: &[],
+        body: "",
+    }
 }
 
 const fn read(
@@ -41,15 +46,35 @@ const fn read(
     path: &'static str,
     needs: (&'static str, &'static str),
 ) -> ReadRecipe {
-    ReadRecipe { operation, before, path, needs: Some(needs) }
+    ReadRecipe {
+        operation,
+        before,
+        path,
+        needs: Some(needs),
+    }
 }
 
 const fn open_read(operation: &'static str, path: &'static str) -> ReadRecipe {
-    ReadRecipe { operation, before: &[], path, needs: None }
+    ReadRecipe {
+        operation,
+        before: &[],
+        path,
+        needs: None,
+    }
 }
 
-const fn rejection(operation: &'static str, code: Code, before: &'static [Step], call: Call) -> Rejection {
-    Rejection { operation, code, before, call }
+const fn rejection(
+    operation: &'static str,
+    code: Code,
+    before: &'static [Step],
+    call: Call,
+) -> Rejection {
+    Rejection {
+        operation,
+        code,
+        before,
+        call,
+    }
 }
 
 /// An order of the total of 10 EUR.
@@ -58,7 +83,8 @@ const AN_ORDER: Step = Step::Call(post("/v1/orders", ORDER));
 const CANCELLED: Step = Step::Call(post("/v1/orders/{orderId}/cancel", "{}"));
 /// Eight of the ten EUR of the order of the step before are paid.
 const PAID: Step = Step::Call(post("/v1/payments", EIGHT));
-const EIGHT: &str = r#"{"orderId":"{orderId}","amount":"8","currency":"EUR","method":"card","reference":"pi_8"}"#;
+const EIGHT: &str =
+    r#"{"orderId":"{orderId}","amount":"8","currency":"EUR","method":"card","reference":"pi_8"}"#;
 const REFUNDED: Step = Step::Call(post("/v1/refunds", REFUND));
 const FULL: Step = Step::Sql(
     "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000) \
@@ -77,17 +103,16 @@ const A_MESSAGE: Step = Step::Call(post("/v1/messages", CONFIRM));
 const CONFIRM: &str = r#"{"orderId":"{orderId}","template":"order-confirmation"}"#;
 /// To replace whatever stands.
 const STANDING: &[(&str, &str)] = &[("If-Match", "*")];
-const SHOP_ORDER: &str =
-    r#"{"customerId":"c","currency":"EUR","channel":"walk","externalOrderId":"w-1","items":[{"sku":"A","qty":1}]}"#;
-const CHEAPER: &str =
-    r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1,"total":"5"}],"totals":{"gross":"5"}}"#;
+const SHOP_ORDER: &str = r#"{"customerId":"c","currency":"EUR","channel":"walk","externalOrderId":"w-1","items":[{"sku":"A","qty":1}]}"#;
+const CHEAPER: &str = r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1,"total":"5"}],"totals":{"gross":"5"}}"#;
 const IN_CROWNS: &str = r#"{"customerId":"c","currency":"CZK","items":[{"sku":"A","qty":1}]}"#;
 const GIVEN_UP: &str = r#"{"outcome":"abandoned","reason":"a test"}"#;
 const OF_NO_ORDER: &str = r#"{"orderId":"nothing","amount":"1","currency":"EUR","method":"card"}"#;
 const CONFIRM_NOTHING: &str = r#"{"orderId":"nothing","template":"order-confirmation"}"#;
 const TELL_OF_NO_PAYMENT: &str = r#"{"orderId":"{orderId}","template":"payment-received"}"#;
 const IN_DOLLARS: &str = r#"{"orderId":"{orderId}","amount":"1","currency":"USD","method":"card"}"#;
-const TOO_MUCH: &str = r#"{"orderId":"{orderId}","amount":"10.01","currency":"EUR","method":"card"}"#;
+const TOO_MUCH: &str =
+    r#"{"orderId":"{orderId}","amount":"10.01","currency":"EUR","method":"card"}"#;
 
 const BACK_OF_NO_ORDER: &str = r#"{"orderId":"nothing","amount":"1","currency":"EUR"}"#;
 const BACK_IN_DOLLARS: &str = r#"{"orderId":"{orderId}","amount":"1","currency":"USD"}"#;
@@ -97,13 +122,48 @@ const SHIP_MORE: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/2"}"
 
 /// The reads.
 pub const READS: &[ReadRecipe] = &[
-    read("ordersList", &[AN_ORDER], "/v1/orders", ("orders", "document")),
-    read("ordersCheck", &[AN_ORDER], "/v1/orders/{orderId}/check", ("orders", "status")),
-    read("ordersHistory", &[AN_ORDER], "/v1/orders/{orderId}/history", ("operations", "status")),
-    read("ordersGet", &[AN_ORDER], "/v1/orders/{orderId}", ("orders", "document")),
-    read("paymentsGet", &[AN_ORDER, PAID], "/v1/payments/{paymentId}", ("payments", "document")),
-    read("refundsGet", &[AN_ORDER, REFUNDED], "/v1/refunds/{refundId}", ("refunds", "document")),
-    read("shipmentsGet", &[AN_ORDER, SHIPPED], "/v1/shipments/{shipmentId}", ("shipments", "document")),
+    read(
+        "ordersList",
+        &[AN_ORDER],
+        "/v1/orders",
+        ("orders", "document"),
+    ),
+    read(
+        "ordersCheck",
+        &[AN_ORDER],
+        "/v1/orders/{orderId}/check",
+        ("orders", "status"),
+    ),
+    read(
+        "ordersHistory",
+        &[AN_ORDER],
+        "/v1/orders/{orderId}/history",
+        ("operations", "status"),
+    ),
+    read(
+        "ordersGet",
+        &[AN_ORDER],
+        "/v1/orders/{orderId}",
+        ("orders", "document"),
+    ),
+    read(
+        "paymentsGet",
+        &[AN_ORDER, PAID],
+        "/v1/payments/{paymentId}",
+        ("payments", "document"),
+    ),
+    read(
+        "refundsGet",
+        &[AN_ORDER, REFUNDED],
+        "/v1/refunds/{refundId}",
+        ("refunds", "document"),
+    ),
+    read(
+        "shipmentsGet",
+        &[AN_ORDER, SHIPPED],
+        "/v1/shipments/{shipmentId}",
+        ("shipments", "document"),
+    ),
     read(
         "stockGet",
         &[Step::Call(put("/v1/stock/READ", &[], r#"{"onHand":5}"#))],
@@ -114,7 +174,10 @@ pub const READS: &[ReadRecipe] = &[
         "reservationsGet",
         &[
             Step::Call(put("/v1/stock/HELD", &[], r#"{"onHand":5}"#)),
-            Step::Call(post("/v1/reservations", r#"{"items":[{"sku":"HELD","qty":3}]}"#)),
+            Step::Call(post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"HELD","qty":3}]}"#,
+            )),
         ],
         "/v1/reservations/{reservationId}",
         ("reservations", "operation_id"),
@@ -125,12 +188,42 @@ pub const READS: &[ReadRecipe] = &[
         "/v1/stock",
         ("stock", "on_hand"),
     ),
-    read("messagesGet", &[AN_ORDER, A_MESSAGE], "/v1/messages/{messageId}", ("messages", "template")),
-    read("stuckList", &[AN_ORDER, Step::Sql(UNRESOLVED)], "/v1/stuck", ("operations", "updated_at")),
-    read("connectionsList", &[], "/v1/connections", ("api_keys", "client_id")),
-    read("operationsList", &[AN_ORDER], "/v1/operations", ("operations", "status")),
-    read("operationsGet", &[AN_ORDER], "/v1/operations/{operationId}", ("operations", "status")),
-    read("idempotencyPolicyGet", &[], "/v1/idempotency-policy", ("api_keys", "client_id")),
+    read(
+        "messagesGet",
+        &[AN_ORDER, A_MESSAGE],
+        "/v1/messages/{messageId}",
+        ("messages", "template"),
+    ),
+    read(
+        "stuckList",
+        &[AN_ORDER, Step::Sql(UNRESOLVED)],
+        "/v1/stuck",
+        ("operations", "updated_at"),
+    ),
+    read(
+        "connectionsList",
+        &[],
+        "/v1/connections",
+        ("api_keys", "client_id"),
+    ),
+    read(
+        "operationsList",
+        &[AN_ORDER],
+        "/v1/operations",
+        ("operations", "status"),
+    ),
+    read(
+        "operationsGet",
+        &[AN_ORDER],
+        "/v1/operations/{operationId}",
+        ("operations", "status"),
+    ),
+    read(
+        "idempotencyPolicyGet",
+        &[],
+        "/v1/idempotency-policy",
+        ("api_keys", "client_id"),
+    ),
     open_read("healthAlive", "/healthz"),
     open_read("healthReady", "/readyz"),
     open_read("serviceContract", "/openapi.json"),
@@ -180,8 +273,18 @@ pub const REJECTIONS: &[Rejection] = &[
         &[AN_ORDER, CANCELLED],
         put("/v1/orders/{orderId}", STANDING, CHEAPER),
     ),
-    rejection("ordersPut", Code::CurrencyMismatch, &[AN_ORDER, PAID], put("/v1/orders/{orderId}", STANDING, IN_CROWNS)),
-    rejection("ordersCancel", Code::OrderNotFound, &[], post("/v1/orders/nothing/cancel", "{}")),
+    rejection(
+        "ordersPut",
+        Code::CurrencyMismatch,
+        &[AN_ORDER, PAID],
+        put("/v1/orders/{orderId}", STANDING, IN_CROWNS),
+    ),
+    rejection(
+        "ordersCancel",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/orders/nothing/cancel", "{}"),
+    ),
     rejection(
         "ordersCancel",
         Code::OrderAlreadyCancelled,
@@ -193,29 +296,99 @@ pub const REJECTIONS: &[Rejection] = &[
         Code::OrderNotCancellable,
         &[
             AN_ORDER,
-            Step::Sql("UPDATE orders SET status = 'rejected', given_up_at = created_at WHERE order_id = '{orderId}'"),
+            Step::Sql(
+                "UPDATE orders SET status = 'rejected', given_up_at = created_at WHERE order_id = '{orderId}'",
+            ),
         ],
         post("/v1/orders/{orderId}/cancel", "{}"),
     ),
-    rejection("paymentsCreate", Code::OrderNotFound, &[], post("/v1/payments", OF_NO_ORDER)),
-    rejection("paymentsCreate", Code::OrderClosed, &[AN_ORDER, CANCELLED], post("/v1/payments", EIGHT)),
-    rejection("paymentsCreate", Code::DuplicatePayment, &[AN_ORDER, PAID], post("/v1/payments", EIGHT)),
-    rejection("paymentsCreate", Code::CurrencyMismatch, &[AN_ORDER], post("/v1/payments", IN_DOLLARS)),
-    rejection("paymentsCreate", Code::Overpayment, &[AN_ORDER], post("/v1/payments", TOO_MUCH)),
-    rejection("refundsCreate", Code::OrderNotFound, &[], post("/v1/refunds", BACK_OF_NO_ORDER)),
-    rejection("refundsCreate", Code::DuplicateRefund, &[AN_ORDER, REFUNDED], post("/v1/refunds", REFUND)),
-    rejection("refundsCreate", Code::CurrencyMismatch, &[AN_ORDER], post("/v1/refunds", BACK_IN_DOLLARS)),
-    rejection("refundsCreate", Code::RefundTooHigh, &[AN_ORDER], post("/v1/refunds", TOO_MUCH_BACK)),
-    rejection("shipmentsCreate", Code::OrderNotFound, &[], post("/v1/shipments", SHIP_NOTHING)),
-    rejection("shipmentsCreate", Code::DuplicateShipment, &[AN_ORDER, SHIPPED], post("/v1/shipments", SHIPMENT)),
-    rejection("shipmentsCreate", Code::ShippedTooMuch, &[AN_ORDER, SHIPPED], post("/v1/shipments", SHIP_MORE)),
-    rejection("shipmentsPut", Code::ShipmentNotFound, &[], put("/v1/shipments/nothing", &[], "{}")),
+    rejection(
+        "paymentsCreate",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/payments", OF_NO_ORDER),
+    ),
+    rejection(
+        "paymentsCreate",
+        Code::OrderClosed,
+        &[AN_ORDER, CANCELLED],
+        post("/v1/payments", EIGHT),
+    ),
+    rejection(
+        "paymentsCreate",
+        Code::DuplicatePayment,
+        &[AN_ORDER, PAID],
+        post("/v1/payments", EIGHT),
+    ),
+    rejection(
+        "paymentsCreate",
+        Code::CurrencyMismatch,
+        &[AN_ORDER],
+        post("/v1/payments", IN_DOLLARS),
+    ),
+    rejection(
+        "paymentsCreate",
+        Code::Overpayment,
+        &[AN_ORDER],
+        post("/v1/payments", TOO_MUCH),
+    ),
+    rejection(
+        "refundsCreate",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/refunds", BACK_OF_NO_ORDER),
+    ),
+    rejection(
+        "refundsCreate",
+        Code::DuplicateRefund,
+        &[AN_ORDER, REFUNDED],
+        post("/v1/refunds", REFUND),
+    ),
+    rejection(
+        "refundsCreate",
+        Code::CurrencyMismatch,
+        &[AN_ORDER],
+        post("/v1/refunds", BACK_IN_DOLLARS),
+    ),
+    rejection(
+        "refundsCreate",
+        Code::RefundTooHigh,
+        &[AN_ORDER],
+        post("/v1/refunds", TOO_MUCH_BACK),
+    ),
+    rejection(
+        "shipmentsCreate",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/shipments", SHIP_NOTHING),
+    ),
+    rejection(
+        "shipmentsCreate",
+        Code::DuplicateShipment,
+        &[AN_ORDER, SHIPPED],
+        post("/v1/shipments", SHIPMENT),
+    ),
+    rejection(
+        "shipmentsCreate",
+        Code::ShippedTooMuch,
+        &[AN_ORDER, SHIPPED],
+        post("/v1/shipments", SHIP_MORE),
+    ),
+    rejection(
+        "shipmentsPut",
+        Code::ShipmentNotFound,
+        &[],
+        put("/v1/shipments/nothing", &[], "{}"),
+    ),
     rejection(
         "stockPut",
         Code::StockBelowReserved,
         &[
             Step::Call(put("/v1/stock/BELOW", &[], r#"{"onHand":5}"#)),
-            Step::Call(post("/v1/reservations", r#"{"items":[{"sku":"BELOW","qty":3}]}"#)),
+            Step::Call(post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"BELOW","qty":3}]}"#,
+            )),
         ],
         put("/v1/stock/BELOW", &[], r#"{"onHand":2}"#),
     ),
@@ -223,73 +396,173 @@ pub const REJECTIONS: &[Rejection] = &[
         "reservationsCreate",
         Code::InsufficientStock,
         &[Step::Call(put("/v1/stock/SCARCE", &[], r#"{"onHand":1}"#))],
-        post("/v1/reservations", r#"{"items":[{"sku":"SCARCE","qty":2}]}"#),
+        post(
+            "/v1/reservations",
+            r#"{"items":[{"sku":"SCARCE","qty":2}]}"#,
+        ),
     ),
     rejection(
         "reservationsCreate",
         Code::OrderNotFound,
         &[],
-        post("/v1/reservations", r#"{"orderId":"nothing","items":[{"sku":"SCARCE","qty":1}]}"#),
+        post(
+            "/v1/reservations",
+            r#"{"orderId":"nothing","items":[{"sku":"SCARCE","qty":1}]}"#,
+        ),
     ),
     rejection(
         "reservationsCreate",
         Code::OrderClosed,
         &[AN_ORDER, CANCELLED],
-        post("/v1/reservations", r#"{"orderId":"{orderId}","items":[{"sku":"SCARCE","qty":1}]}"#),
+        post(
+            "/v1/reservations",
+            r#"{"orderId":"{orderId}","items":[{"sku":"SCARCE","qty":1}]}"#,
+        ),
     ),
-    rejection("reservationsRelease", Code::ReservationNotFound, &[], post("/v1/reservations/nothing/release", "{}")),
+    rejection(
+        "reservationsRelease",
+        Code::ReservationNotFound,
+        &[],
+        post("/v1/reservations/nothing/release", "{}"),
+    ),
     rejection(
         "reservationsRelease",
         Code::ReservationAlreadyReleased,
         &[
             Step::Call(put("/v1/stock/FREED", &[], r#"{"onHand":5}"#)),
-            Step::Call(post("/v1/reservations", r#"{"items":[{"sku":"FREED","qty":3}]}"#)),
+            Step::Call(post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"FREED","qty":3}]}"#,
+            )),
             Step::Call(post("/v1/reservations/{reservationId}/release", "{}")),
         ],
         post("/v1/reservations/{reservationId}/release", "{}"),
     ),
-    rejection("messagesSend", Code::OrderNotFound, &[], post("/v1/messages", CONFIRM_NOTHING)),
+    rejection(
+        "messagesSend",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/messages", CONFIRM_NOTHING),
+    ),
     rejection(
         "messagesSend",
         Code::NoRecipient,
-        &[Step::Call(post("/v1/orders", r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1}]}"#))],
+        &[Step::Call(post(
+            "/v1/orders",
+            r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1}]}"#,
+        ))],
         post("/v1/messages", CONFIRM),
     ),
-    rejection("messagesSend", Code::NothingPaid, &[AN_ORDER], post("/v1/messages", TELL_OF_NO_PAYMENT)),
-    rejection("operationsRetry", Code::OperationNotFound, &[], post("/v1/operations/nothing/retry", "{}")),
+    rejection(
+        "messagesSend",
+        Code::NothingPaid,
+        &[AN_ORDER],
+        post("/v1/messages", TELL_OF_NO_PAYMENT),
+    ),
+    rejection(
+        "operationsRetry",
+        Code::OperationNotFound,
+        &[],
+        post("/v1/operations/nothing/retry", "{}"),
+    ),
     rejection(
         "operationsRetry",
         Code::OperationNotUnresolved,
         &[AN_ORDER],
         post("/v1/operations/{operationId}/retry", "{}"),
     ),
-    rejection("operationsResolve", Code::OperationNotFound, &[], post("/v1/operations/nothing/resolve", GIVEN_UP)),
+    rejection(
+        "operationsResolve",
+        Code::OperationNotFound,
+        &[],
+        post("/v1/operations/nothing/resolve", GIVEN_UP),
+    ),
     rejection(
         "operationsResolve",
         Code::OperationNotUnresolved,
         &[AN_ORDER],
         post("/v1/operations/{operationId}/resolve", GIVEN_UP),
     ),
-    rejection("deliveriesResolve", Code::DeliveryNotStuck, &[AN_ORDER], DEALT_WITH),
-    rejection("ordersCheck", Code::OrderNotFound, &[], get("/v1/orders/nothing/check")),
-    rejection("ordersHistory", Code::OrderNotFound, &[], get("/v1/orders/nothing/history")),
-    rejection("ordersGet", Code::OrderNotFound, &[], get("/v1/orders/nothing")),
-    rejection("paymentsGet", Code::PaymentNotFound, &[], get("/v1/payments/nothing")),
-    rejection("refundsGet", Code::RefundNotFound, &[], get("/v1/refunds/nothing")),
-    rejection("shipmentsGet", Code::ShipmentNotFound, &[], get("/v1/shipments/nothing")),
-    rejection("messagesGet", Code::MessageNotFound, &[], get("/v1/messages/nothing")),
+    rejection(
+        "deliveriesResolve",
+        Code::DeliveryNotStuck,
+        &[AN_ORDER],
+        DEALT_WITH,
+    ),
+    rejection(
+        "ordersCheck",
+        Code::OrderNotFound,
+        &[],
+        get("/v1/orders/nothing/check"),
+    ),
+    rejection(
+        "ordersHistory",
+        Code::OrderNotFound,
+        &[],
+        get("/v1/orders/nothing/history"),
+    ),
+    rejection(
+        "ordersGet",
+        Code::OrderNotFound,
+        &[],
+        get("/v1/orders/nothing"),
+    ),
+    rejection(
+        "paymentsGet",
+        Code::PaymentNotFound,
+        &[],
+        get("/v1/payments/nothing"),
+    ),
+    rejection(
+        "refundsGet",
+        Code::RefundNotFound,
+        &[],
+        get("/v1/refunds/nothing"),
+    ),
+    rejection(
+        "shipmentsGet",
+        Code::ShipmentNotFound,
+        &[],
+        get("/v1/shipments/nothing"),
+    ),
+    rejection(
+        "messagesGet",
+        Code::MessageNotFound,
+        &[],
+        get("/v1/messages/nothing"),
+    ),
     rejection("stockGet", Code::SkuNotFound, &[], get("/v1/stock/nothing")),
-    rejection("reservationsGet", Code::ReservationNotFound, &[], get("/v1/reservations/nothing")),
-    rejection("operationsGet", Code::OperationNotFound, &[], get("/v1/operations/nothing")),
+    rejection(
+        "reservationsGet",
+        Code::ReservationNotFound,
+        &[],
+        get("/v1/reservations/nothing"),
+    ),
+    rejection(
+        "operationsGet",
+        Code::OperationNotFound,
+        &[],
+        get("/v1/operations/nothing"),
+    ),
     // These come last, because each recipe compares all rows.
-    rejection("ordersPut", Code::OrderClosed, &[AN_ORDER, FULL], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
+    rejection(
+        "ordersPut",
+        Code::OrderClosed,
+        &[AN_ORDER, FULL],
+        put("/v1/orders/{orderId}", STANDING, CHEAPER),
+    ),
     rejection(
         "operationsRetry",
         Code::OrderClosed,
         &[AN_ORDER, REJECTED, FULL],
         post("/v1/operations/{operationId}/retry", "{}"),
     ),
-    rejection("messagesSend", Code::OrderClosed, &[AN_ORDER, FULL], post("/v1/messages", CONFIRM)),
+    rejection(
+        "messagesSend",
+        Code::OrderClosed,
+        &[AN_ORDER, FULL],
+        post("/v1/messages", CONFIRM),
+    ),
     rejection(
         "shipmentsPut",
         Code::OrderClosed,

@@ -53,7 +53,10 @@ pub struct Working {
 
 /// A caller with a new key of this client that has a scope, but not the one that is needed.
 pub fn powerless(world: &World, operation: &Operation, client: &str) -> Caller {
-    let other = SCOPES.iter().map(|(scope, _)| *scope).find(|scope| operation.scope.as_deref() != Some(scope));
+    let other = SCOPES
+        .iter()
+        .map(|(scope, _)| *scope)
+        .find(|scope| operation.scope.as_deref() != Some(scope));
     world.caller(TENANT, client, &[other.expect("there are several scopes")])
 }
 
@@ -65,7 +68,13 @@ impl Working {
 
     /// Asks as it works; a command under this key.
     pub async fn ask(&self, caller: &Caller, key: &str) -> Response {
-        ask(caller, &self.call, &self.names, self.is_command().then_some(key)).await
+        ask(
+            caller,
+            &self.call,
+            &self.names,
+            self.is_command().then_some(key),
+        )
+        .await
     }
 
     /// Asks with another call in the place of the one that works.
@@ -75,20 +84,55 @@ impl Working {
 
     /// The answer to the wrong way of asking that provokes `code`, one of [`OF_THE_REQUEST`].
     pub async fn asked_wrongly(&self, world: &World, caller: &Caller, code: Code) -> Response {
-        let usual = || request(caller, &self.call, &self.names, self.is_command().then_some(KEY));
+        let usual = || {
+            request(
+                caller,
+                &self.call,
+                &self.names,
+                self.is_command().then_some(KEY),
+            )
+        };
         match code {
             Code::Unauthenticated => self.ask(&world.anonymous(), KEY).await,
             Code::Forbidden => self.ask(&self.powerless, KEY).await,
             Code::NotAcceptable => send(usual().header("Accept", "text/html")).await,
             Code::IdempotencyKeyMissing => ask(caller, &self.call, &self.names, None).await,
-            Code::IdempotencyKeyInvalid => ask(caller, &self.call, &self.names, Some("not a key")).await,
+            Code::IdempotencyKeyInvalid => {
+                ask(caller, &self.call, &self.names, Some("not a key")).await
+            }
             Code::UnsupportedMediaType => send(usual().header("Content-Encoding", "gzip")).await,
-            Code::PayloadTooLarge => self.unfinished(world, caller, MAX_BODY.parse::<usize>().expect("a number") + 1),
+            Code::PayloadTooLarge => self.unfinished(
+                world,
+                caller,
+                MAX_BODY.parse::<usize>().expect("a number") + 1,
+            ),
             Code::RequestTimeout => self.unfinished(world, caller, 2),
-            Code::MalformedRequest if self.is_command() => self.ask_for(caller, &Call { body: "{", ..self.call }).await,
+            Code::MalformedRequest if self.is_command() => {
+                self.ask_for(
+                    caller,
+                    &Call {
+                        body: "{",
+                        ..self.call
+                    },
+                )
+                .await
+            }
             Code::MalformedRequest => caller.get(&with_rubbish(&self.operation.path)).await,
-            Code::InvalidParameter => caller.get(&format!("{}?limit=0", filled(self.call.path, &self.names))).await,
-            Code::PreconditionRequired => self.ask_for(caller, &Call { headers: &[], ..self.call }).await,
+            Code::InvalidParameter => {
+                caller
+                    .get(&format!("{}?limit=0", filled(self.call.path, &self.names)))
+                    .await
+            }
+            Code::PreconditionRequired => {
+                self.ask_for(
+                    caller,
+                    &Call {
+                        headers: &[],
+                        ..self.call
+                    },
+                )
+                .await
+            }
             other => panic!("{other:?} is not provoked by asking wrongly"),
         }
     }
@@ -96,11 +140,16 @@ impl Working {
     /// Says that a body of `declared` bytes comes, and sends one byte of it.
     fn unfinished(&self, world: &World, caller: &Caller, declared: usize) -> Response {
         let head = Head::new(self.call.method, &filled(self.call.path, &self.names))
-            .line(format!("Authorization: Bearer {}", caller.api_key().expect("a client has an API key")))
+            .line(format!(
+                "Authorization: Bearer {}",
+                caller.api_key().expect("a client has an API key")
+            ))
             .line("Content-Type: application/json")
             .line(format!("Idempotency-Key: {KEY}"))
             .line(format!("Content-Length: {declared}"));
-        let head = self.call.headers.iter().fold(head, |head, (name, value)| head.line(format!("{name}: {value}")));
+        let head = self.call.headers.iter().fold(head, |head, (name, value)| {
+            head.line(format!("{name}: {value}"))
+        });
         let mut connection = RawConnection::open(world.address());
         connection.send(&[head.bytes(), b"{".to_vec()].concat());
         read(&connection.response())
@@ -109,7 +158,10 @@ impl Working {
 
 /// The path with bytes in the place of its parameters that are no text.
 fn with_rubbish(path: &str) -> String {
-    path.split('/').map(|part| if part.starts_with('{') { "%FF" } else { part }).collect::<Vec<_>>().join("/")
+    path.split('/')
+        .map(|part| if part.starts_with('{') { "%FF" } else { part })
+        .collect::<Vec<_>>()
+        .join("/")
 }
 
 /// An answer that came over a bare connection.
@@ -117,10 +169,20 @@ fn read(raw: &RawResponse) -> Response {
     let mut headers = HeaderMap::new();
     for (name, value) in raw.head.lines().filter_map(|line| line.split_once(": ")) {
         let name: HeaderName = name.parse().expect("a header's name");
-        headers.append(name, HeaderValue::from_str(value).expect("a header's value"));
+        headers.append(
+            name,
+            HeaderValue::from_str(value).expect("a header's value"),
+        );
     }
-    let status = raw.status.and_then(|status| StatusCode::from_u16(status).ok()).expect("an answer has a status");
-    Response { status, headers, body: raw.body.clone() }
+    let status = raw
+        .status
+        .and_then(|status| StatusCode::from_u16(status).ok())
+        .expect("an answer has a status");
+    Response {
+        status,
+        headers,
+        body: raw.body.clone(),
+    }
 }
 
 /// A table whose rows all lack a value that no row can lack, as long as this lives.
@@ -133,7 +195,11 @@ impl<'a> Contradiction<'a> {
     /// Puts a view in the place of the table. The table needs a row.
     pub fn begin(database: &'a Database, table: &'static str, column: &str) -> Self {
         let rows = database.rows(&format!("SELECT * FROM {table} LIMIT 1"));
-        let names: BTreeSet<&String> = rows[0].as_object().expect("a row is an object").keys().collect();
+        let names: BTreeSet<&String> = rows[0]
+            .as_object()
+            .expect("a row is an object")
+            .keys()
+            .collect();
         let columns = names.into_iter().map(|name| match name.as_str() {
             // NULL of the column's own kind.
             name if name == column => format!("NULLIF({name}, {name}) AS {name}"),
@@ -149,6 +215,8 @@ impl<'a> Contradiction<'a> {
     /// Puts the table back.
     pub fn end(self) {
         let table = self.table;
-        self.database.execute(&format!("DROP VIEW {table}; ALTER TABLE whole_{table} RENAME TO {table}"));
+        self.database.execute(&format!(
+            "DROP VIEW {table}; ALTER TABLE whole_{table} RENAME TO {table}"
+        ));
     }
 }

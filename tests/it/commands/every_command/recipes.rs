@@ -38,21 +38,37 @@ pub enum Step {
 
 /// A `POST` of a JSON text.
 pub const fn post(path: &'static str, body: &'static str) -> Call {
-    Call { method: "POST", path, headers: &[], body }
+    Call {
+        method: "POST",
+        path,
+        headers: &[],
+        body,
+    }
 }
 
 /// A `PUT` of a JSON text.
-pub const fn put(path: &'static str, headers: &'static [(&'static str, &'static str)], body: &'static str) -> Call {
-    Call { method: "PUT", path, headers, body }
+pub const fn put(
+    path: &'static str,
+    headers: &'static [(&'static str, &'static str)],
+    body: &'static str,
+) -> Call {
+    Call {
+        method: "PUT",
+        path,
+        headers,
+        body,
+    }
 }
 
 /// Create only.
 pub const NEW: &[(&str, &str)] = &[("If-None-Match", "*")];
-const SHOP_ORDER: &str = r#"{"customerId":"c","currency":"EUR","externalOrderId":"r-1","items":[{"sku":"A","qty":1}]}"#;
+const SHOP_ORDER: &str =
+    r#"{"customerId":"c","currency":"EUR","externalOrderId":"r-1","items":[{"sku":"A","qty":1}]}"#;
 /// An order with a total of 10 EUR.
 pub const ORDER: &str = r#"{"customerId":"c","customer":{"email":"c@shop.example"},"currency":"EUR","items":[{"sku":"A","qty":1,"total":"10"}],"totals":{"gross":"10"}}"#;
 /// Four of the ten EUR of the order of the step before go back.
-pub const REFUND: &str = r#"{"orderId":"{orderId}","amount":"4","currency":"EUR","externalRefundId":"r-1"}"#;
+pub const REFUND: &str =
+    r#"{"orderId":"{orderId}","amount":"4","currency":"EUR","externalRefundId":"r-1"}"#;
 /// All of the order of the step before leaves the warehouse.
 pub const SHIPMENT: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/1"}"#;
 /// The unresolved operation that a command of manual resolution works on.
@@ -64,7 +80,10 @@ pub const SENT: &str = "INSERT INTO issues (tenant_id, issue_id, channel, extern
      SELECT tenant_id, 'dlv_{orderId}', 'web', NULL, 'event_unreadable', '', '{}', 'open', created_at, created_at \
      FROM orders WHERE order_id = '{orderId}'";
 /// How that is decided.
-pub const DEALT_WITH: Call = post("/v1/deliveries/dlv_{orderId}/resolve", r#"{"outcome":"done","reason":"a test"}"#);
+pub const DEALT_WITH: Call = post(
+    "/v1/deliveries/dlv_{orderId}/resolve",
+    r#"{"outcome":"done","reason":"a test"}"#,
+);
 
 /// The recipes.
 pub const RECIPES: &[Recipe] = &[
@@ -83,8 +102,14 @@ pub const RECIPES: &[Recipe] = &[
     Recipe {
         command: "orders.cancel",
         before: &[Step::Call(post("/v1/orders", ORDER))],
-        call: post("/v1/orders/{orderId}/cancel", r#"{"reason":"changed their mind"}"#),
-        rejected: (post("/v1/orders/{orderId}/cancel", "{}"), "OrderAlreadyCancelled"),
+        call: post(
+            "/v1/orders/{orderId}/cancel",
+            r#"{"reason":"changed their mind"}"#,
+        ),
+        rejected: (
+            post("/v1/orders/{orderId}/cancel", "{}"),
+            "OrderAlreadyCancelled",
+        ),
     },
     Recipe {
         command: "payments.create",
@@ -115,52 +140,101 @@ pub const RECIPES: &[Recipe] = &[
     },
     Recipe {
         command: "shipments.put",
-        before: &[Step::Call(post("/v1/orders", ORDER)), Step::Call(post("/v1/shipments", SHIPMENT))],
-        call: put("/v1/shipments/{shipmentId}", &[], r#"{"carrier":"DHL","trackingNumber":"JD01"}"#),
-        rejected: (put("/v1/shipments/nothing", &[], r#"{"carrier":"DHL"}"#), "ShipmentNotFound"),
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Call(post("/v1/shipments", SHIPMENT)),
+        ],
+        call: put(
+            "/v1/shipments/{shipmentId}",
+            &[],
+            r#"{"carrier":"DHL","trackingNumber":"JD01"}"#,
+        ),
+        rejected: (
+            put("/v1/shipments/nothing", &[], r#"{"carrier":"DHL"}"#),
+            "ShipmentNotFound",
+        ),
     },
     Recipe {
         command: "stock.put",
         before: &[
             Step::Call(put("/v1/stock/PUT", &[], r#"{"onHand":5}"#)),
-            Step::Call(post("/v1/reservations", r#"{"items":[{"sku":"PUT","qty":3}]}"#)),
+            Step::Call(post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"PUT","qty":3}]}"#,
+            )),
         ],
         call: put("/v1/stock/PUT", &[], r#"{"onHand":12}"#),
-        rejected: (put("/v1/stock/PUT", &[], r#"{"onHand":1}"#), "StockBelowReserved"),
+        rejected: (
+            put("/v1/stock/PUT", &[], r#"{"onHand":1}"#),
+            "StockBelowReserved",
+        ),
     },
     Recipe {
         command: "reservations.create",
         before: &[Step::Call(put("/v1/stock/RESERVE", &[], r#"{"onHand":5}"#))],
-        call: post("/v1/reservations", r#"{"items":[{"sku":"RESERVE","qty":3}]}"#),
-        rejected: (post("/v1/reservations", r#"{"items":[{"sku":"RESERVE","qty":3}]}"#), "InsufficientStock"),
+        call: post(
+            "/v1/reservations",
+            r#"{"items":[{"sku":"RESERVE","qty":3}]}"#,
+        ),
+        rejected: (
+            post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"RESERVE","qty":3}]}"#,
+            ),
+            "InsufficientStock",
+        ),
     },
     Recipe {
         command: "reservations.release",
         before: &[
             Step::Call(put("/v1/stock/RELEASE", &[], r#"{"onHand":5}"#)),
-            Step::Call(post("/v1/reservations", r#"{"items":[{"sku":"RELEASE","qty":3}]}"#)),
+            Step::Call(post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"RELEASE","qty":3}]}"#,
+            )),
         ],
         call: post("/v1/reservations/{reservationId}/release", "{}"),
-        rejected: (post("/v1/reservations/{reservationId}/release", "{}"), "ReservationAlreadyReleased"),
+        rejected: (
+            post("/v1/reservations/{reservationId}/release", "{}"),
+            "ReservationAlreadyReleased",
+        ),
     },
     Recipe {
         command: "messages.send",
         before: &[Step::Call(post("/v1/orders", ORDER))],
-        call: post("/v1/messages", r#"{"orderId":"{orderId}","template":"order-confirmation"}"#),
-        rejected: (post("/v1/messages", r#"{"orderId":"ord_0","template":"order-confirmation"}"#), "OrderNotFound"),
+        call: post(
+            "/v1/messages",
+            r#"{"orderId":"{orderId}","template":"order-confirmation"}"#,
+        ),
+        rejected: (
+            post(
+                "/v1/messages",
+                r#"{"orderId":"ord_0","template":"order-confirmation"}"#,
+            ),
+            "OrderNotFound",
+        ),
     },
     Recipe {
         command: "operations.retry",
         before: &[Step::Call(post("/v1/orders", ORDER)), Step::Sql(UNRESOLVED)],
         call: post("/v1/operations/{operationId}/retry", "{}"),
-        rejected: (post("/v1/operations/{operationId}/retry", "{}"), "OperationNotUnresolved"),
+        rejected: (
+            post("/v1/operations/{operationId}/retry", "{}"),
+            "OperationNotUnresolved",
+        ),
     },
     Recipe {
         command: "operations.resolve",
         before: &[Step::Call(post("/v1/orders", ORDER)), Step::Sql(UNRESOLVED)],
-        call: post("/v1/operations/{operationId}/resolve", r#"{"outcome":"abandoned","reason":"a test"}"#),
+        call: post(
+            "/v1/operations/{operationId}/resolve",
+            r#"{"outcome":"abandoned","reason":"a test"}"#,
+        ),
         rejected: (
-            post("/v1/operations/{operationId}/resolve", r#"{"outcome":"abandoned","reason":"a test"}"#),
+            post(
+                "/v1/operations/{operationId}/resolve",
+                r#"{"outcome":"abandoned","reason":"a test"}"#,
+            ),
             "OperationNotUnresolved",
         ),
     },

@@ -21,11 +21,18 @@ impl Runner<'_, '_> {
     pub(super) fn set_rights(&mut self, client: usize, slot: usize, rights: Rights) {
         // A new key stands for a changed one whose cache entry has expired, without the wait.
         let tenant = &self.names.tenants[TENANT_OF[client]];
-        let secret = order_service::store::api_key::issue(self.fixture.db, &tenant.into(), CLIENTS[client], &READ)
-            .expect("a key is issued");
+        let secret = order_service::store::api_key::issue(
+            self.fixture.db,
+            &tenant.into(),
+            CLIENTS[client],
+            &READ,
+        )
+        .expect("a key is issued");
         let key = &mut self.api_keys[client][slot];
         key.caller = key.caller.with_api_key(Some(secret));
-        let hash = hex::encode(Sha256::digest(key.caller.api_key().expect("a client has a key")));
+        let hash = hex::encode(Sha256::digest(
+            key.caller.api_key().expect("a client has a key"),
+        ));
         let (revoked, scopes) = match rights {
             Rights::All => ("NULL".to_owned(), [READ, WRITE].concat()),
             Rights::Revoked => (format!("'{LONG_AGO}'"), [READ, WRITE].concat()),
@@ -41,13 +48,30 @@ impl Runner<'_, '_> {
 
     pub(super) fn nth_claim(&self, nth: usize) -> Option<Scope> {
         let count = self.model.claims.len();
-        (count > 0).then(|| self.model.claims.keys().nth(nth % count).expect("it is less than the count").clone())
+        (count > 0).then(|| {
+            self.model
+                .claims
+                .keys()
+                .nth(nth % count)
+                .expect("it is less than the count")
+                .clone()
+        })
     }
 
     pub(super) fn age(&mut self, nth: usize, age: Age) {
-        let Some(scope) = self.nth_claim(nth) else { return };
-        let seconds = if age == Age::Forgotten { FORGOTTEN } else { SPENT };
-        let Scope { client, command, key } = &scope;
+        let Some(scope) = self.nth_claim(nth) else {
+            return;
+        };
+        let seconds = if age == Age::Forgotten {
+            FORGOTTEN
+        } else {
+            SPENT
+        };
+        let Scope {
+            client,
+            command,
+            key,
+        } = &scope;
         let condition = format!(
             "tenant_id = '{}' AND client_id = '{}' AND command = '{}' AND idempotency_key = '{key}'",
             self.names.tenants[TENANT_OF[*client]],
@@ -56,7 +80,11 @@ impl Runner<'_, '_> {
         );
         age_where(self.fixture.database, seconds, &condition);
         let tenant = &self.model.tenants[TENANT_OF[*client]];
-        let claim = self.model.claims.get_mut(&scope).expect("it was found above");
+        let claim = self
+            .model
+            .claims
+            .get_mut(&scope)
+            .expect("it was found above");
         // What is not final has no end that could come nearer.
         if ["succeeded", "failed"].contains(&claim.standing(tenant).0) {
             claim.age = claim.age.max(age);
@@ -66,23 +94,38 @@ impl Runner<'_, '_> {
 
     pub(super) fn clean(&mut self, batch: u32) {
         let mut sweep = Sweep::begin(self.fixture.db, batch).expect("the database answers");
-        while sweep.clean_batch(self.fixture.db).expect("the batch is done").is_some() {}
+        while sweep
+            .clean_batch(self.fixture.db)
+            .expect("the batch is done")
+            .is_some()
+        {}
         let claims = self.model.claims.iter();
-        let forgotten = claims.filter(|(_, claim)| claim.age == Age::Forgotten).map(|(scope, _)| scope.clone());
+        let forgotten = claims
+            .filter(|(_, claim)| claim.age == Age::Forgotten)
+            .map(|(scope, _)| scope.clone());
         let forgotten: Vec<Scope> = forgotten.collect();
         for scope in &forgotten {
             self.model.forget(scope);
         }
-        for claim in self.model.claims.values_mut().filter(|claim| claim.age == Age::Spent) {
+        for claim in self
+            .model
+            .claims
+            .values_mut()
+            .filter(|claim| claim.age == Age::Spent)
+        {
             claim.is_body_dropped = true;
         }
         self.log.push_str("the cleaner comes by\n");
     }
 
     pub(super) fn expire(&mut self, tenant: usize, nth: usize) {
-        let mut expiring =
-            self.model.tenants[tenant].reservations.iter_mut().filter(|reservation| reservation.may_expire);
-        let Some(reservation) = expiring.nth(nth) else { return };
+        let mut expiring = self.model.tenants[tenant]
+            .reservations
+            .iter_mut()
+            .filter(|reservation| reservation.may_expire);
+        let Some(reservation) = expiring.nth(nth) else {
+            return;
+        };
         let (id, tenant) = (&reservation.id, &self.names.tenants[tenant]);
         self.fixture.database.execute(&format!(
             "UPDATE reservations SET expires_at = '{LONG_AGO}' WHERE tenant_id = '{tenant}' AND reservation_id = '{id}'; \
@@ -98,20 +141,39 @@ impl Runner<'_, '_> {
     /// The relay brings the order's export to the ERP, which says what it thinks of the order. The
     /// tenant has an ERP for as long as that takes, and nothing else is due.
     pub(super) async fn erp_answers(&mut self, tenant: usize, nth: usize, status: &'static str) {
-        let Tenant { orders, messages, .. } = &mut self.model.tenants[tenant];
-        let Some(order) = orders.get_mut(nth) else { return };
-        let of_order = |message: &&mut Message| message.order == order.id && message.state == "waiting";
+        let Tenant {
+            orders, messages, ..
+        } = &mut self.model.tenants[tenant];
+        let Some(order) = orders.get_mut(nth) else {
+            return;
+        };
+        let of_order =
+            |message: &&mut Message| message.order == order.id && message.state == "waiting";
         let waits = |message: &&mut Message| of_order(message) && EXPORTS.contains(&message.kind);
-        let Some(export) = messages.iter_mut().find(waits) else { return };
-        export.state = if status == "rejected" { "refused" } else { "delivered" };
+        let Some(export) = messages.iter_mut().find(waits) else {
+            return;
+        };
+        export.state = if status == "rejected" {
+            "refused"
+        } else {
+            "delivered"
+        };
         if status == "rejected" {
             // What was to be told of it next waits for another export.
-            messages.iter_mut().filter(of_order).for_each(|message| message.state = "parked");
+            messages
+                .iter_mut()
+                .filter(of_order)
+                .for_each(|message| message.state = "parked");
         }
         order.status = status;
         order.version += 1;
         let (id, tenant) = (&order.id, &self.names.tenants[tenant]);
-        let Fixture { database, erp, relay, .. } = &self.fixture;
+        let Fixture {
+            database,
+            erp,
+            relay,
+            ..
+        } = &self.fixture;
         if status == "rejected" {
             erp.script(&[Response::Status(422)]);
         }
@@ -122,7 +184,9 @@ impl Runner<'_, '_> {
         ));
         connect(database, tenant, &erp.url(), "lookup");
         let attempts = relay.step().await;
-        database.execute(&format!("DELETE FROM connections WHERE tenant_id = '{tenant}'"));
+        database.execute(&format!(
+            "DELETE FROM connections WHERE tenant_id = '{tenant}'"
+        ));
         assert_eq!(attempts, 1, "of {id} the export alone is due");
         writeln!(self.log, "the ERP says of {id}: {status}").expect("text takes text");
     }

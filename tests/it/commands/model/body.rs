@@ -59,17 +59,26 @@ pub enum Extra {
 impl OrderBody {
     /// The body in the plain form.
     pub fn value(&self) -> Value {
-        let mut items: Vec<Value> =
-            self.lines.iter().map(|(sku, qty)| json!({"sku": SKUS[*sku], "qty": qty})).collect();
+        let mut items: Vec<Value> = self
+            .lines
+            .iter()
+            .map(|(sku, qty)| json!({"sku": SKUS[*sku], "qty": qty}))
+            .collect();
         let mut body = Map::new();
         body.insert("customerId".to_owned(), "cus_1".into());
         body.insert("currency".to_owned(), self.currency.into());
         if let Some(number) = self.external {
-            body.insert("externalOrderId".to_owned(), format!("shop/{number}").into());
+            body.insert(
+                "externalOrderId".to_owned(),
+                format!("shop/{number}").into(),
+            );
         }
         if self.channel {
             body.insert("channel".to_owned(), "web".into());
-            body.insert("customer".to_owned(), json!({"email": "jana@customer.example"}));
+            body.insert(
+                "customer".to_owned(),
+                json!({"email": "jana@customer.example"}),
+            );
         }
         if let Some(gross) = self.gross {
             body.insert("totals".to_owned(), json!({ "gross": gross }));
@@ -77,8 +86,12 @@ impl OrderBody {
         match self.extra {
             None => {}
             Some(Extra::Note) => drop(body.insert("note".to_owned(), "Ľuba 🧀 \"\\\n ".into())),
-            Some(Extra::BagOfNumber) => drop(body.insert("extensions".to_owned(), json!({"qty": 2, "none": null}))),
-            Some(Extra::BagOfText) => drop(body.insert("extensions".to_owned(), json!({"qty": "2"}))),
+            Some(Extra::BagOfNumber) => {
+                drop(body.insert("extensions".to_owned(), json!({"qty": 2, "none": null})))
+            }
+            Some(Extra::BagOfText) => {
+                drop(body.insert("extensions".to_owned(), json!({"qty": "2"})))
+            }
         }
         match self.fault {
             None => {}
@@ -95,7 +108,12 @@ impl OrderBody {
 /// Any order; one in eight is not valid.
 pub fn any_order() -> BoxedStrategy<OrderBody> {
     let line = (0..SKUS.len(), select(vec!["1", "0.5"]));
-    let fault = select(vec![Fault::Missing, Fault::Zero, Fault::Unknown, Fault::Currency]);
+    let fault = select(vec![
+        Fault::Missing,
+        Fault::Zero,
+        Fault::Unknown,
+        Fault::Currency,
+    ]);
     let extra = select(vec![Extra::Note, Extra::BagOfNumber, Extra::BagOfText]);
     (
         prop_oneof![4 => Just("EUR"), 1 => Just("USD")],
@@ -106,14 +124,16 @@ pub fn any_order() -> BoxedStrategy<OrderBody> {
         prop::option::weighted(0.3, extra),
         prop::option::weighted(0.12, fault),
     )
-        .prop_map(|(currency, lines, external, channel, gross, extra, fault)| OrderBody {
-            currency,
-            lines,
-            external,
-            channel,
-            gross,
-            extra,
-            fault,
-        })
+        .prop_map(
+            |(currency, lines, external, channel, gross, extra, fault)| OrderBody {
+                currency,
+                lines,
+                external,
+                channel,
+                gross,
+                extra,
+                fault,
+            },
+        )
         .boxed()
 }

@@ -55,15 +55,26 @@ pub enum Age {
 pub type Verdict = Result<(), String>;
 
 /// Says where two values part, if they do.
-#[expect(clippy::needless_pass_by_value, reason = "callers compare values that they have just made")]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "callers compare values that they have just made"
+)]
 pub fn same<T: PartialEq + std::fmt::Debug>(what: &str, expected: T, found: T) -> Verdict {
-    if expected == found { Ok(()) } else { Err(format!("{what}: expected {expected:?}, found {found:?}")) }
+    if expected == found {
+        Ok(())
+    } else {
+        Err(format!("{what}: expected {expected:?}, found {found:?}"))
+    }
 }
 
 impl KeyedIntent {
     /// The scope of its key.
     pub fn scope(&self) -> Scope {
-        Scope { client: self.client, command: self.intent.kind, key: self.key.clone() }
+        Scope {
+            client: self.client,
+            command: self.intent.kind,
+            key: self.key.clone(),
+        }
     }
 }
 
@@ -73,7 +84,10 @@ impl Claim {
         if let Outcome::Rejected { code, .. } = &self.outcome {
             return ("failed", Some(*code));
         }
-        let message = tenant.messages.iter().find(|message| message.operation == self.operation);
+        let message = tenant
+            .messages
+            .iter()
+            .find(|message| message.operation == self.operation);
         match message.map(|message| message.state) {
             Some("waiting") => ("processing", None),
             Some("parked") => ("unresolved", None),
@@ -95,7 +109,10 @@ impl Model {
     /// # Errors
     /// The first difference.
     pub fn judge(&mut self, keyed: &KeyedIntent, answer: &Response) -> Verdict {
-        if keyed.intent.kind == Kind::Put && keyed.intent.if_match.is_none() && keyed.intent.if_none_match.is_none() {
+        if keyed.intent.kind == Kind::Put
+            && keyed.intent.if_match.is_none()
+            && keyed.intent.if_none_match.is_none()
+        {
             return unrecorded(answer, 428, "PreconditionRequired");
         }
         let scope = keyed.scope();
@@ -111,18 +128,34 @@ impl Model {
 
     /// A key past its memory goes, its operation and the operation's messages with it.
     pub fn forget(&mut self, scope: &Scope) {
-        let claim = self.claims.remove(scope).expect("only what is there is forgotten");
-        self.tenants[TENANT_OF[scope.client]].messages.retain(|message| message.operation != claim.operation);
+        let claim = self
+            .claims
+            .remove(scope)
+            .expect("only what is there is forgotten");
+        self.tenants[TENANT_OF[scope.client]]
+            .messages
+            .retain(|message| message.operation != claim.operation);
     }
 
     fn execute(&mut self, keyed: &KeyedIntent, answer: &Response) -> Verdict {
         let body = answer.json();
         let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
         let link = text(&body["links"]["operation"]);
-        let operation = link.strip_prefix("/v1/operations/").unwrap_or("").to_owned();
+        let operation = link
+            .strip_prefix("/v1/operations/")
+            .unwrap_or("")
+            .to_owned();
         // A rejection may name an order that exists.
-        let made = if answer.status.is_success() { text(&body[keyed.intent.kind.id_field()]) } else { String::new() };
-        let names = Names { made, operation: operation.clone(), client: keyed.client };
+        let made = if answer.status.is_success() {
+            text(&body[keyed.intent.kind.id_field()])
+        } else {
+            String::new()
+        };
+        let names = Names {
+            made,
+            operation: operation.clone(),
+            client: keyed.client,
+        };
         self.is_new_name(&operation, "op_")?;
         let outcome = self.tenants[TENANT_OF[keyed.client]].execute(&keyed.intent, &names);
         first_answer(keyed, &outcome, &operation, answer)?;
@@ -139,8 +172,15 @@ impl Model {
     }
 
     fn is_new_name(&self, operation: &str, prefix: &str) -> Verdict {
-        let is_known = self.claims.values().any(|claim| claim.operation == operation);
-        same("the operation has a name of its own", (true, false), (operation.starts_with(prefix), is_known))
+        let is_known = self
+            .claims
+            .values()
+            .any(|claim| claim.operation == operation);
+        same(
+            "the operation has a name of its own",
+            (true, false),
+            (operation.starts_with(prefix), is_known),
+        )
     }
 }
 
@@ -148,30 +188,57 @@ impl Claim {
     fn answer_again(&self, keyed: &KeyedIntent, answer: &Response) -> Verdict {
         if keyed.intent != self.intent {
             unrecorded(answer, 409, "IdempotencyKeyConflict")?;
-            let differing =
-                if self.age == Age::Live { differing_fields(&self.intent, &keyed.intent) } else { Vec::new() };
+            let differing = if self.age == Age::Live {
+                differing_fields(&self.intent, &keyed.intent)
+            } else {
+                Vec::new()
+            };
             let details = answer.json()["details"].clone();
-            let pointers: Vec<Value> =
-                details.as_array().into_iter().flatten().map(|detail| detail["pointer"].clone()).collect();
+            let pointers: Vec<Value> = details
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|detail| detail["pointer"].clone())
+                .collect();
             return same("the fields that differ", differing, pointers);
         }
         if self.age == Age::Spent {
             unrecorded(answer, 409, "IdempotencyKeyExpired")?;
-            return same("the links of what it once made", self.links(), answer.json()["links"].clone());
+            return same(
+                "the links of what it once made",
+                self.links(),
+                answer.json()["links"].clone(),
+            );
         }
         let told = |answer: &Response| {
             let header = |name| answer.header(name).map(str::to_owned);
-            (answer.status, answer.text(), header("content-type"), header("location"), header("idempotency-key"))
+            (
+                answer.status,
+                answer.text(),
+                header("content-type"),
+                header("location"),
+                header("idempotency-key"),
+            )
         };
         same("the replay", told(&self.first), told(answer))?;
-        same("Idempotent-Replayed", Some("true"), answer.header("idempotent-replayed"))?;
-        same("Idempotency-Expires is there", true, answer.header("idempotency-expires").is_some())
+        same(
+            "Idempotent-Replayed",
+            Some("true"),
+            answer.header("idempotent-replayed"),
+        )?;
+        same(
+            "Idempotency-Expires is there",
+            true,
+            answer.header("idempotency-expires").is_some(),
+        )
     }
 
     fn links(&self) -> Value {
         let operation = format!("/v1/operations/{}", self.operation);
         match &self.outcome {
-            Outcome::Done { .. } => json!({"self": self.first.json()["links"]["self"], "operation": operation}),
+            Outcome::Done { .. } => {
+                json!({"self": self.first.json()["links"]["self"], "operation": operation})
+            }
             Outcome::Rejected { .. } => json!({ "operation": operation }),
         }
     }
@@ -179,41 +246,86 @@ impl Claim {
 
 /// The pointers of the top-level fields that are not the same in both bodies.
 fn differing_fields(first: &Intent, second: &Intent) -> Vec<Value> {
-    let fields = |intent: &Intent| intent.body.as_object().expect("a body is an object").clone();
+    let fields = |intent: &Intent| {
+        intent
+            .body
+            .as_object()
+            .expect("a body is an object")
+            .clone()
+    };
     let (first, second) = (fields(first), fields(second));
     let mut names: Vec<&String> = first.keys().chain(second.keys()).collect();
     names.sort_unstable();
     names.dedup();
     names.retain(|name| first.get(*name) != second.get(*name));
-    names.into_iter().map(|name| Value::from(format!("/{name}"))).collect()
+    names
+        .into_iter()
+        .map(|name| Value::from(format!("/{name}")))
+        .collect()
 }
 
 /// The answer to a try that was executed, or rejected by the rules.
-fn first_answer(keyed: &KeyedIntent, outcome: &Outcome, operation: &str, answer: &Response) -> Verdict {
+fn first_answer(
+    keyed: &KeyedIntent,
+    outcome: &Outcome,
+    operation: &str,
+    answer: &Response,
+) -> Verdict {
     match outcome {
-        Outcome::Done { status, state, id, .. } => {
-            same("the status", (*status, None), (answer.status.as_u16(), answer.json()["error"].as_str()))?;
+        Outcome::Done {
+            status, state, id, ..
+        } => {
+            same(
+                "the status",
+                (*status, None),
+                (answer.status.as_u16(), answer.json()["error"].as_str()),
+            )?;
             let kind = keyed.intent.kind;
             let location = own_path(kind, id);
-            let links = json!({"self": location, "operation": format!("/v1/operations/{operation}")});
+            let links =
+                json!({"self": location, "operation": format!("/v1/operations/{operation}")});
             let mut body = json!({"status": state, "operationId": operation, "links": links});
             body[kind.id_field()] = id.as_str().into();
             same("the body", body, answer.json())?;
-            same("Content-Type", Some("application/json"), answer.header("content-type"))?;
+            same(
+                "Content-Type",
+                Some("application/json"),
+                answer.header("content-type"),
+            )?;
             let location = (*status == 201).then_some(location.as_str());
             same("Location", location, answer.header("location"))?;
         }
-        Outcome::Rejected { status, code, order } => {
+        Outcome::Rejected {
+            status,
+            code,
+            order,
+        } => {
             problem(answer, *status, code)?;
             let body = answer.json();
             same("orderId", order.as_deref(), body["orderId"].as_str())?;
-            same("the key in the problem", Some(keyed.key.as_str()), body["idempotencyKey"].as_str())?;
+            same(
+                "the key in the problem",
+                Some(keyed.key.as_str()),
+                body["idempotencyKey"].as_str(),
+            )?;
             same("Location", None, answer.header("location"))?;
         }
     }
-    same("Idempotency-Key", Some(keyed.key.as_str()), answer.header("idempotency-key"))?;
-    same("Idempotent-Replayed", Some("false"), answer.header("idempotent-replayed"))?;
-    same("Idempotency-Expires is there", true, answer.header("idempotency-expires").is_some())
+    same(
+        "Idempotency-Key",
+        Some(keyed.key.as_str()),
+        answer.header("idempotency-key"),
+    )?;
+    same(
+        "Idempotent-Replayed",
+        Some("false"),
+        answer.header("idempotent-replayed"),
+    )?;
+    same(
+        "Idempotency-Expires is there",
+        true,
+        answer.header("idempotency-expires").is_some(),
+    )
 }
 
 fn own_path(kind: Kind, id: &str) -> String {
@@ -229,14 +341,29 @@ fn own_path(kind: Kind, id: &str) -> String {
 
 pub fn problem(answer: &Response, status: u16, code: &str) -> Verdict {
     let body = answer.json();
-    let found = (answer.status.as_u16(), body["error"].as_str().unwrap_or("no problem"));
+    let found = (
+        answer.status.as_u16(),
+        body["error"].as_str().unwrap_or("no problem"),
+    );
     same("the answer", (status, code), found)?;
-    same("Content-Type", Some("application/problem+json"), answer.header("content-type"))?;
-    same("advice to try again", json!(false), body["retry"]["advised"].clone())
+    same(
+        "Content-Type",
+        Some("application/problem+json"),
+        answer.header("content-type"),
+    )?;
+    same(
+        "advice to try again",
+        json!(false),
+        body["retry"]["advised"].clone(),
+    )
 }
 
 /// A problem that leaves the key as it was.
 pub fn unrecorded(answer: &Response, status: u16, code: &str) -> Verdict {
     problem(answer, status, code)?;
-    same("Idempotent-Replayed", None, answer.header("idempotent-replayed"))
+    same(
+        "Idempotent-Replayed",
+        None,
+        answer.header("idempotent-replayed"),
+    )
 }

@@ -10,7 +10,15 @@ use super::step::{Content, Draft, Expires, OrderName, Precondition, Read, Rights
 use support::world::{World, on_both_databases};
 
 fn smallest(external: Option<usize>) -> OrderBody {
-    OrderBody { currency: "EUR", lines: vec![(0, "1")], external, channel: true, gross: None, extra: None, fault: None }
+    OrderBody {
+        currency: "EUR",
+        lines: vec![(0, "1")],
+        external,
+        channel: true,
+        gross: None,
+        extra: None,
+        fault: None,
+    }
 }
 
 fn order(external: Option<usize>) -> Draft {
@@ -18,11 +26,22 @@ fn order(external: Option<usize>) -> Draft {
 }
 
 fn new(client: usize, key: usize, draft: Draft) -> Try {
-    Try::New { client, slot: 0, key, draft, spelling: Spelling::default() }
+    Try::New {
+        client,
+        slot: 0,
+        key,
+        draft,
+        spelling: Spelling::default(),
+    }
 }
 
 fn again(nth: usize) -> Try {
-    Try::Again { nth, client: None, slot: 1, spelling: Spelling::default() }
+    Try::Again {
+        nth,
+        client: None,
+        slot: 1,
+        spelling: Spelling::default(),
+    }
 }
 
 on_both_databases! {

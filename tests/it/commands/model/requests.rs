@@ -44,9 +44,12 @@ impl Kind {
     pub fn method(self) -> reqwest::Method {
         match self {
             Kind::Put | Kind::Stock => reqwest::Method::PUT,
-            Kind::Create | Kind::Cancel | Kind::Pay | Kind::Reserve | Kind::Release | Kind::Send => {
-                reqwest::Method::POST
-            }
+            Kind::Create
+            | Kind::Cancel
+            | Kind::Pay
+            | Kind::Reserve
+            | Kind::Release
+            | Kind::Send => reqwest::Method::POST,
         }
     }
 
@@ -79,7 +82,13 @@ impl Kind {
     /// meaning than its own.
     pub fn optional_fields(self) -> &'static [&'static str] {
         match self {
-            Kind::Create | Kind::Put => &["shippingAddress", "note", "channel", "externalOrderId", "discounts"],
+            Kind::Create | Kind::Put => &[
+                "shippingAddress",
+                "note",
+                "channel",
+                "externalOrderId",
+                "discounts",
+            ],
             Kind::Cancel => &["reason"],
             Kind::Pay => &["reference", "paidAt"],
             Kind::Reserve => &["orderId", "expiresAt"],
@@ -142,7 +151,9 @@ impl Intent {
                 other.invalid = false;
             }
             Kind::Reserve => {
-                let items = other.body["items"].as_array_mut().expect("a reservation has items");
+                let items = other.body["items"]
+                    .as_array_mut()
+                    .expect("a reservation has items");
                 items.push(json!({"sku": SKUS[0], "qty": format!("0.{number}5")}));
             }
             Kind::Send => {

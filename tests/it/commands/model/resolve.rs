@@ -14,7 +14,9 @@ const CHOSEN: [&str; 2] = ["web-1", "Web_1.b"];
 pub fn order_id(model: &Model, client: usize, name: OrderName) -> String {
     let nth = |tenant: usize, nth: usize| {
         let orders = &model.tenants[tenant].orders;
-        orders.get(nth % orders.len().max(1)).map(|order| order.id.clone())
+        orders
+            .get(nth % orders.len().max(1))
+            .map(|order| order.id.clone())
     };
     let found = match name {
         OrderName::Nth(number) => nth(TENANT_OF[client], number),
@@ -31,31 +33,67 @@ pub fn reservation_id(model: &Model, client: usize, nth: usize) -> String {
     let reservations = &model.tenant(client).reservations;
     // One number in so many names none.
     let found = reservations.get(nth % (reservations.len() + 1));
-    found.map_or_else(|| "rsv_nobody".to_owned(), |reservation| reservation.id.clone())
+    found.map_or_else(
+        || "rsv_nobody".to_owned(),
+        |reservation| reservation.id.clone(),
+    )
 }
 
 /// The request that this client sends for a draft now.
 pub fn intent(model: &Model, client: usize, draft: &Draft) -> Intent {
     match draft {
-        Draft::Create(order) => plain(Kind::Create, String::new(), order.value(), order.fault.is_some()),
-        Draft::Put { order, precondition, content } => put(model, client, *order, *precondition, content),
+        Draft::Create(order) => plain(
+            Kind::Create,
+            String::new(),
+            order.value(),
+            order.fault.is_some(),
+        ),
+        Draft::Put {
+            order,
+            precondition,
+            content,
+        } => put(model, client, *order, *precondition, content),
         Draft::Cancel { order, reason } => {
-            let body = if *reason { json!({"reason": "Ľutujem"}) } else { json!({}) };
+            let body = if *reason {
+                json!({"reason": "Ľutujem"})
+            } else {
+                json!({})
+            };
             plain(Kind::Cancel, order_id(model, client, *order), body, false)
         }
-        Draft::Pay { order, amount, currency, reference } => {
+        Draft::Pay {
+            order,
+            amount,
+            currency,
+            reference,
+        } => {
             let mut body = json!({"orderId": order_id(model, client, *order), "amount": amount, "currency": currency,
                 "method": "card"});
             if let Some(number) = reference {
                 body["reference"] = format!("pi_{number}").into();
             }
-            plain(Kind::Pay, String::new(), body, ["0", "1.005"].contains(amount))
+            plain(
+                Kind::Pay,
+                String::new(),
+                body,
+                ["0", "1.005"].contains(amount),
+            )
         }
-        Draft::Stock { sku, on_hand } => {
-            plain(Kind::Stock, SKUS[*sku].to_owned(), json!({ "onHand": on_hand }), on_hand.starts_with('-'))
-        }
-        Draft::Reserve { lines, order, expires } => {
-            let items: Vec<Value> = lines.iter().map(|(sku, qty)| json!({"sku": SKUS[*sku], "qty": qty})).collect();
+        Draft::Stock { sku, on_hand } => plain(
+            Kind::Stock,
+            SKUS[*sku].to_owned(),
+            json!({ "onHand": on_hand }),
+            on_hand.starts_with('-'),
+        ),
+        Draft::Reserve {
+            lines,
+            order,
+            expires,
+        } => {
+            let items: Vec<Value> = lines
+                .iter()
+                .map(|(sku, qty)| json!({"sku": SKUS[*sku], "qty": qty}))
+                .collect();
             let mut body = json!({ "items": items });
             if let Some(order) = order {
                 body["orderId"] = order_id(model, client, *order).into();
@@ -65,14 +103,23 @@ pub fn intent(model: &Model, client: usize, draft: &Draft) -> Intent {
                 Some(Expires::Future) => body["expiresAt"] = "2099-01-02T03:04:05Z".into(),
                 None => {}
             }
-            let invalid = lines.iter().any(|(_, qty)| *qty == "0") || matches!(expires, Some(Expires::Past));
+            let invalid =
+                lines.iter().any(|(_, qty)| *qty == "0") || matches!(expires, Some(Expires::Past));
             plain(Kind::Reserve, String::new(), body, invalid)
         }
-        Draft::Release { reservation } => {
-            plain(Kind::Release, reservation_id(model, client, *reservation), json!({}), false)
-        }
-        Draft::Send { order, template, locale } => {
-            let mut body = json!({"orderId": order_id(model, client, *order), "template": template});
+        Draft::Release { reservation } => plain(
+            Kind::Release,
+            reservation_id(model, client, *reservation),
+            json!({}),
+            false,
+        ),
+        Draft::Send {
+            order,
+            template,
+            locale,
+        } => {
+            let mut body =
+                json!({"orderId": order_id(model, client, *order), "template": template});
             if let Some(locale) = locale {
                 body["locale"] = (*locale).into();
             }
@@ -82,16 +129,33 @@ pub fn intent(model: &Model, client: usize, draft: &Draft) -> Intent {
 }
 
 fn plain(kind: Kind, target: String, body: Value, invalid: bool) -> Intent {
-    Intent { kind, target, if_match: None, if_none_match: None, body, invalid }
+    Intent {
+        kind,
+        target,
+        if_match: None,
+        if_none_match: None,
+        body,
+        invalid,
+    }
 }
 
-fn put(model: &Model, client: usize, name: OrderName, precondition: Precondition, content: &Content) -> Intent {
+fn put(
+    model: &Model,
+    client: usize,
+    name: OrderName,
+    precondition: Precondition,
+    content: &Content,
+) -> Intent {
     let id = order_id(model, client, name);
     let stands = model.tenant(client).order(&id);
-    let smallest = || json!({"customerId": "cus_1", "currency": "EUR", "items": [{"sku": "A", "qty": "1"}]});
+    let smallest =
+        || json!({"customerId": "cus_1", "currency": "EUR", "items": [{"sku": "A", "qty": "1"}]});
     let (body, fault): (Value, Option<Fault>) = match content {
         Content::Of(order) => (order.value(), order.fault),
-        Content::AsItStands => (stands.map_or_else(smallest, |order| order.body.clone()), None),
+        Content::AsItStands => (
+            stands.map_or_else(smallest, |order| order.body.clone()),
+            None,
+        ),
         Content::Noted(number) => {
             let mut body = stands.map_or_else(smallest, |order| order.body.clone());
             body["note"] = number.to_string().into();
@@ -107,5 +171,9 @@ fn put(model: &Model, client: usize, name: OrderName, precondition: Precondition
         Precondition::None => (None, None),
     };
     let chosen_badly = matches!(precondition, Precondition::Absent) && id.starts_with("ord_");
-    Intent { if_match, if_none_match, ..plain(Kind::Put, id, body, fault.is_some() || chosen_badly) }
+    Intent {
+        if_match,
+        if_none_match,
+        ..plain(Kind::Put, id, body, fault.is_some() || chosen_badly)
+    }
 }

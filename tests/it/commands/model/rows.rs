@@ -38,7 +38,11 @@ macro_rules! columns {
 }
 
 const TABLES: [Table; 10] = [
-    Table { name: "claims", columns: columns![client_id, command, idempotency_key, operation_id], expected: claims },
+    Table {
+        name: "claims",
+        columns: columns![client_id, command, idempotency_key, operation_id],
+        expected: claims,
+    },
     Table {
         name: "operations",
         columns: columns![
@@ -71,9 +75,21 @@ const TABLES: [Table; 10] = [
         ],
         expected: orders,
     },
-    Table { name: "order_lines", columns: columns![order_id, line_no, kind, sku, qty], expected: order_lines },
-    Table { name: "outbox", columns: columns![operation_id, kind, order_id, position, state], expected: outbox },
-    Table { name: "stock", columns: columns![sku, on_hand], expected: stock },
+    Table {
+        name: "order_lines",
+        columns: columns![order_id, line_no, kind, sku, qty],
+        expected: order_lines,
+    },
+    Table {
+        name: "outbox",
+        columns: columns![operation_id, kind, order_id, position, state],
+        expected: outbox,
+    },
+    Table {
+        name: "stock",
+        columns: columns![sku, on_hand],
+        expected: stock,
+    },
     Table {
         name: "reservations",
         columns: columns![
@@ -100,7 +116,11 @@ const TABLES: [Table; 10] = [
         columns: columns![message_id, order_id, operation_id, template, locale, status],
         expected: messages,
     },
-    Table { name: "payments", columns: columns![payment_id, order_id, operation_id, reference], expected: payments },
+    Table {
+        name: "payments",
+        columns: columns![payment_id, order_id, operation_id, reference],
+        expected: payments,
+    },
 ];
 
 /// Compares every table of the two tenants.
@@ -111,17 +131,30 @@ pub fn compare(model: &Model, names: &Names, database: &Database) -> Verdict {
     let all = read(names, database);
     for (number, tenant) in model.tenants.iter().enumerate() {
         for table in &TABLES {
-            let here = |row: &&Value| row["source"] == table.name && row["tenant_id"] == names.tenants[number].as_str();
+            let here = |row: &&Value| {
+                row["source"] == table.name && row["tenant_id"] == names.tenants[number].as_str()
+            };
             let found: Vec<Value> = all.iter().filter(here).map(content).collect();
-            let expected = (table.expected)(&Expected { model, names, number, tenant });
+            let expected = (table.expected)(&Expected {
+                model,
+                names,
+                number,
+                tenant,
+            });
             let only = |these: &[Value], those: &[Value]| -> String {
-                let rows: Vec<String> = these.iter().filter(|row| !those.contains(row)).map(Value::to_string).collect();
+                let rows: Vec<String> = these
+                    .iter()
+                    .filter(|row| !those.contains(row))
+                    .map(Value::to_string)
+                    .collect();
                 rows.join("\n    ")
             };
             let (missing, surplus) = (only(&expected, &found), only(&found, &expected));
             if !missing.is_empty() || !surplus.is_empty() || expected.len() != found.len() {
                 let name = table.name;
-                return Err(format!("rows of {name}, tenant {number}:\n  missing: {missing}\n  too many: {surplus}"));
+                return Err(format!(
+                    "rows of {name}, tenant {number}:\n  missing: {missing}\n  too many: {surplus}"
+                ));
             }
         }
     }
@@ -152,7 +185,11 @@ fn content(row: &Value) -> Value {
 }
 
 fn claims(from: &Expected<'_>) -> Vec<Value> {
-    let own = from.model.claims.iter().filter(|(scope, _)| TENANT_OF[scope.client] == from.number);
+    let own = from
+        .model
+        .claims
+        .iter()
+        .filter(|(scope, _)| TENANT_OF[scope.client] == from.number);
     own.map(|(scope, claim)| {
         json!({"client_id": from.names.clients[scope.client], "command": scope.command.name(),
             "idempotency_key": scope.key, "operation_id": claim.operation})
@@ -161,7 +198,11 @@ fn claims(from: &Expected<'_>) -> Vec<Value> {
 }
 
 fn operations(from: &Expected<'_>) -> Vec<Value> {
-    let own = from.model.claims.iter().filter(|(scope, _)| TENANT_OF[scope.client] == from.number);
+    let own = from
+        .model
+        .claims
+        .iter()
+        .filter(|(scope, _)| TENANT_OF[scope.client] == from.number);
     own.map(|(scope, claim)| {
         let (status, error) = claim.standing(from.tenant);
         let (Outcome::Done { order, .. } | Outcome::Rejected { order, .. }) = &claim.outcome;
@@ -210,11 +251,17 @@ fn outbox(from: &Expected<'_>) -> Vec<Value> {
 
 /// Quantities lie in whole millionths.
 fn millionths(quantity: Decimal) -> i64 {
-    (quantity * Decimal::from(1_000_000)).to_i64().expect("the quantities of the test are small")
+    (quantity * Decimal::from(1_000_000))
+        .to_i64()
+        .expect("the quantities of the test are small")
 }
 
 fn stock(from: &Expected<'_>) -> Vec<Value> {
-    from.tenant.stock.iter().map(|(sku, on_hand)| json!({"sku": sku, "on_hand": millionths(*on_hand)})).collect()
+    from.tenant
+        .stock
+        .iter()
+        .map(|(sku, on_hand)| json!({"sku": sku, "on_hand": millionths(*on_hand)}))
+        .collect()
 }
 
 fn reservations(from: &Expected<'_>) -> Vec<Value> {

@@ -79,9 +79,18 @@ pub struct Message {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The command was executed.
-    Done { status: u16, state: &'static str, id: String, order: Option<String> },
+    Done {
+        status: u16,
+        state: &'static str,
+        id: String,
+        order: Option<String>,
+    },
     /// The rules say no.
-    Rejected { status: u16, code: &'static str, order: Option<String> },
+    Rejected {
+        status: u16,
+        code: &'static str,
+        order: Option<String>,
+    },
 }
 
 /// The names that only the service can give.
@@ -98,15 +107,26 @@ pub struct Names {
 /// A decimal of the plain form.
 pub fn decimal(value: &Value) -> Decimal {
     let text = value.as_str().expect("decimals of the plain form are text");
-    Decimal::from_str(text).expect("the plain form has valid decimals").normalize()
+    Decimal::from_str(text)
+        .expect("the plain form has valid decimals")
+        .normalize()
 }
 
 fn rejected(status: u16, code: &'static str, order: Option<&str>) -> Outcome {
-    Outcome::Rejected { status, code, order: order.map(str::to_owned) }
+    Outcome::Rejected {
+        status,
+        code,
+        order: order.map(str::to_owned),
+    }
 }
 
 fn order_done(status: u16, state: &'static str, id: &str) -> Outcome {
-    Outcome::Done { status, state, id: id.to_owned(), order: Some(id.to_owned()) }
+    Outcome::Done {
+        status,
+        state,
+        id: id.to_owned(),
+        order: Some(id.to_owned()),
+    }
 }
 
 /// The message that is a mail, which no command takes back.
@@ -123,7 +143,9 @@ impl Tenant {
         }
         match intent.kind {
             Kind::Create => self.create(&names.made, intent, names),
-            Kind::Put if intent.if_none_match.is_some() => self.create(&intent.target, intent, names),
+            Kind::Put if intent.if_none_match.is_some() => {
+                self.create(&intent.target, intent, names)
+            }
             Kind::Put => self.replace(intent, names),
             Kind::Cancel => self.cancel(intent, names),
             Kind::Pay => self.pay(intent, names),
@@ -139,11 +161,16 @@ impl Tenant {
     }
 
     pub fn reservation(&self, id: &str) -> Option<&Reservation> {
-        self.reservations.iter().find(|reservation| reservation.id == id)
+        self.reservations
+            .iter()
+            .find(|reservation| reservation.id == id)
     }
 
     fn order_mut(&mut self, id: &str) -> &mut Order {
-        self.orders.iter_mut().find(|order| order.id == id).expect("the order was looked at before")
+        self.orders
+            .iter_mut()
+            .find(|order| order.id == id)
+            .expect("the order was looked at before")
     }
 
     fn create(&mut self, id: &str, intent: &Intent, names: &Names) -> Outcome {
@@ -151,7 +178,11 @@ impl Tenant {
             return rejected(412, "PreconditionFailed", Some(id));
         }
         let same = |order: &&Order| {
-            intent.shop_order() == order.external.as_deref().map(|external| (order.channel.as_str(), external))
+            intent.shop_order()
+                == order
+                    .external
+                    .as_deref()
+                    .map(|external| (order.channel.as_str(), external))
         };
         if intent.shop_order().is_some()
             && let Some(existing) = self.orders.iter().find(same)
@@ -175,15 +206,24 @@ impl Tenant {
 
     fn replace(&mut self, intent: &Intent, names: &Names) -> Outcome {
         let id = intent.target.as_str();
-        let Some(old) = self.order(id).cloned() else { return rejected(412, "PreconditionFailed", Some(id)) };
+        let Some(old) = self.order(id).cloned() else {
+            return rejected(412, "PreconditionFailed", Some(id));
+        };
         if old.body == intent.body && old.status != "rejected" {
             return order_done(200, old.status, id);
         }
-        if intent.if_match.as_deref() != Some("*") && intent.if_match != Some(format!("\"{}\"", old.version)) {
+        if intent.if_match.as_deref() != Some("*")
+            && intent.if_match != Some(format!("\"{}\"", old.version))
+        {
             return rejected(412, "PreconditionFailed", Some(id));
         }
         let external = old.external.as_deref();
-        if (old.channel.as_str(), external) != (intent.text("channel"), intent.body["externalOrderId"].as_str()) {
+        if (old.channel.as_str(), external)
+            != (
+                intent.text("channel"),
+                intent.body["externalOrderId"].as_str(),
+            )
+        {
             return rejected(409, "OrderIdentityFixed", Some(id));
         }
         if !["accepted", "rejected"].contains(&old.status) {
@@ -205,8 +245,12 @@ impl Tenant {
             self.tell("order.created", id, position, names);
         } else {
             // What was held back when the ERP rejected the order comes after the new export.
-            let held_back = |message: &&mut Message| message.order == id && message.state == "parked";
-            self.messages.iter_mut().filter(held_back).for_each(|message| message.state = "waiting");
+            let held_back =
+                |message: &&mut Message| message.order == id && message.state == "parked";
+            self.messages
+                .iter_mut()
+                .filter(held_back)
+                .for_each(|message| message.state = "waiting");
             self.tell("order.replaced", id, 1, names);
         }
         order_done(200, "accepted", id)
@@ -214,12 +258,18 @@ impl Tenant {
 
     fn cancel(&mut self, intent: &Intent, names: &Names) -> Outcome {
         let id = intent.target.as_str();
-        let Some(old) = self.order(id).cloned() else { return rejected(404, "OrderNotFound", None) };
+        let Some(old) = self.order(id).cloned() else {
+            return rejected(404, "OrderNotFound", None);
+        };
         match old.status {
             "cancelled" | "cancelling" => return rejected(409, "OrderAlreadyCancelled", Some(id)),
             _ => {}
         }
-        let state = if self.withdraw(id) { "cancelled" } else { "cancelling" };
+        let state = if self.withdraw(id) {
+            "cancelled"
+        } else {
+            "cancelling"
+        };
         if state == "cancelling" {
             self.tell("order.cancelled", id, old.version + 1, names);
         }
@@ -241,9 +291,14 @@ impl Tenant {
         let not_asked = self.withdraw_export(order).is_some() || is_rejected;
         if not_asked {
             let waits = |message: &&mut Message| {
-                message.order == order && ["waiting", "parked"].contains(&message.state) && message.kind != A_MAIL
+                message.order == order
+                    && ["waiting", "parked"].contains(&message.state)
+                    && message.kind != A_MAIL
             };
-            self.messages.iter_mut().filter(waits).for_each(|message| message.state = "withdrawn");
+            self.messages
+                .iter_mut()
+                .filter(waits)
+                .for_each(|message| message.state = "withdrawn");
         }
         not_asked
     }
@@ -252,24 +307,37 @@ impl Tenant {
     /// messages.
     fn withdraw_export(&mut self, order: &str) -> Option<i64> {
         let waits = |message: &&mut Message| message.order == order && message.state == "waiting";
-        let export = self.messages.iter_mut().filter(waits).find(|message| EXPORTS.contains(&message.kind))?;
+        let export = self
+            .messages
+            .iter_mut()
+            .filter(waits)
+            .find(|message| EXPORTS.contains(&message.kind))?;
         export.state = "withdrawn";
         Some(export.position)
     }
 
     fn tell(&mut self, kind: &'static str, order: &str, position: i64, names: &Names) {
         let (operation, order) = (names.operation.clone(), order.to_owned());
-        self.messages.push(Message { operation, order, kind, position, state: "waiting" });
+        self.messages.push(Message {
+            operation,
+            order,
+            kind,
+            position,
+            state: "waiting",
+        });
     }
 
     fn pay(&mut self, intent: &Intent, names: &Names) -> Outcome {
         let id = intent.text("orderId");
-        let Some(order) = self.order(id).cloned() else { return rejected(404, "OrderNotFound", None) };
+        let Some(order) = self.order(id).cloned() else {
+            return rejected(404, "OrderNotFound", None);
+        };
         if !["accepted", "confirmed", "cancelling"].contains(&order.status) {
             return rejected(409, "OrderClosed", Some(id));
         }
         let reference = intent.body["reference"].as_str();
-        let same = |payment: &Payment| payment.order == id && payment.reference.as_deref() == reference;
+        let same =
+            |payment: &Payment| payment.order == id && payment.reference.as_deref() == reference;
         if reference.is_some() && self.payments.iter().any(same) {
             return rejected(409, "DuplicatePayment", Some(id));
         }
@@ -292,12 +360,19 @@ impl Tenant {
         });
         self.tell("payment.received", id, order.version + 1, names);
         let (id, order) = (names.made.clone(), Some(id.to_owned()));
-        Outcome::Done { status: 201, state: "received", id, order }
+        Outcome::Done {
+            status: 201,
+            state: "received",
+            id,
+            order,
+        }
     }
 
     fn send(&mut self, intent: &Intent, names: &Names) -> Outcome {
         let id = intent.text("orderId");
-        let Some(order) = self.order(id).cloned() else { return rejected(404, "OrderNotFound", None) };
+        let Some(order) = self.order(id).cloned() else {
+            return rejected(404, "OrderNotFound", None);
+        };
         if !order.body["customer"]["email"].is_string() {
             return rejected(409, "NoRecipient", Some(id));
         }
@@ -313,13 +388,25 @@ impl Tenant {
         });
         self.tell(A_MAIL, id, order.version + 1, names);
         let (id, order) = (names.made.clone(), Some(id.to_owned()));
-        Outcome::Done { status: 201, state: "processing", id, order }
+        Outcome::Done {
+            status: 201,
+            state: "processing",
+            id,
+            order,
+        }
     }
 
     /// What is reserved of a SKU now.
     pub fn reserved(&self, sku: &str) -> Decimal {
-        let holding = self.reservations.iter().filter(|reservation| reservation.state == "reserved");
-        holding.flat_map(|reservation| &reservation.lines).filter(|(of, _)| of == sku).map(|(_, qty)| qty).sum()
+        let holding = self
+            .reservations
+            .iter()
+            .filter(|reservation| reservation.state == "reserved");
+        holding
+            .flat_map(|reservation| &reservation.lines)
+            .filter(|(of, _)| of == sku)
+            .map(|(_, qty)| qty)
+            .sum()
     }
 
     fn put_stock(&mut self, intent: &Intent) -> Outcome {
@@ -329,7 +416,12 @@ impl Tenant {
         }
         let known = self.stock.insert(sku.clone(), on_hand);
         let status = if known.is_none() { 201 } else { 200 };
-        Outcome::Done { status, state: "stored", id: sku, order: None }
+        Outcome::Done {
+            status,
+            state: "stored",
+            id: sku,
+            order: None,
+        }
     }
 
     fn reserve(&mut self, intent: &Intent, names: &Names) -> Outcome {
@@ -341,12 +433,27 @@ impl Tenant {
                 Some(_) => return rejected(409, "OrderClosed", order),
             }
         }
-        let items = intent.body["items"].as_array().expect("a valid body has items");
-        let lines: Vec<(String, Decimal)> =
-            items.iter().map(|item| (item["sku"].as_str().unwrap_or("").to_owned(), decimal(&item["qty"]))).collect();
+        let items = intent.body["items"]
+            .as_array()
+            .expect("a valid body has items");
+        let lines: Vec<(String, Decimal)> = items
+            .iter()
+            .map(|item| {
+                (
+                    item["sku"].as_str().unwrap_or("").to_owned(),
+                    decimal(&item["qty"]),
+                )
+            })
+            .collect();
         let lacks = |sku: &String| {
-            let keyed: Decimal = lines.iter().filter(|(of, _)| of == sku).map(|(_, qty)| qty).sum();
-            self.stock.get(sku).is_none_or(|on_hand| keyed > on_hand - self.reserved(sku))
+            let keyed: Decimal = lines
+                .iter()
+                .filter(|(of, _)| of == sku)
+                .map(|(_, qty)| qty)
+                .sum();
+            self.stock
+                .get(sku)
+                .is_none_or(|on_hand| keyed > on_hand - self.reserved(sku))
         };
         if lines.iter().any(|(sku, _)| lacks(sku)) {
             return rejected(409, "InsufficientStock", order);
@@ -360,11 +467,20 @@ impl Tenant {
             state: "reserved",
         });
         let (id, order) = (names.made.clone(), order.map(str::to_owned));
-        Outcome::Done { status: 201, state: "reserved", id, order }
+        Outcome::Done {
+            status: 201,
+            state: "reserved",
+            id,
+            order,
+        }
     }
 
     fn release(&mut self, id: &str) -> Outcome {
-        let Some(found) = self.reservations.iter_mut().find(|reservation| reservation.id == id) else {
+        let Some(found) = self
+            .reservations
+            .iter_mut()
+            .find(|reservation| reservation.id == id)
+        else {
             return rejected(404, "ReservationNotFound", None);
         };
         if found.state != "reserved" {
@@ -372,6 +488,11 @@ impl Tenant {
         }
         found.state = "released";
         let order = found.order.clone();
-        Outcome::Done { status: 200, state: "released", id: id.to_owned(), order }
+        Outcome::Done {
+            status: 200,
+            state: "released",
+            id: id.to_owned(),
+            order,
+        }
     }
 }

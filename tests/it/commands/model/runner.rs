@@ -22,9 +22,19 @@ use support::relay::ManualRelay;
 pub const CLIENTS: [&str; 3] = ["shop", "connector", "shop"];
 
 /// The scopes that read.
-pub(super) const READ: [&str; 4] = ["orders:read", "payments:read", "stock:read", "messages:read"];
+pub(super) const READ: [&str; 4] = [
+    "orders:read",
+    "payments:read",
+    "stock:read",
+    "messages:read",
+];
 /// The scopes that command.
-pub(super) const WRITE: [&str; 4] = ["orders:write", "payments:write", "stock:write", "messages:write"];
+pub(super) const WRITE: [&str; 4] = [
+    "orders:write",
+    "payments:write",
+    "stock:write",
+    "messages:write",
+];
 /// What all sequences of a test share.
 pub struct Fixture<'a> {
     /// The database that the service runs on.
@@ -72,7 +82,13 @@ struct Attempt {
 /// Where the service and the model part, behind all that was sent and answered before.
 pub async fn play(fixture: &mut Fixture<'_>, number: usize, steps: &[Step]) -> Verdict {
     let tenants = [format!("t{number}a"), format!("t{number}b")];
-    let mut play = Runner::begin(fixture, Names { tenants, clients: CLIENTS });
+    let mut play = Runner::begin(
+        fixture,
+        Names {
+            tenants,
+            clients: CLIENTS,
+        },
+    );
     let mut verdict = Ok(());
     for step in steps {
         verdict = play.step(step).await;
@@ -80,7 +96,8 @@ pub async fn play(fixture: &mut Fixture<'_>, number: usize, steps: &[Step]) -> V
             break;
         }
     }
-    let verdict = verdict.and_then(|()| rows::compare(&play.model, &play.names, play.fixture.database));
+    let verdict =
+        verdict.and_then(|()| rows::compare(&play.model, &play.names, play.fixture.database));
     play.end();
     verdict.map_err(|difference| format!("{}\n{difference}", play.log))
 }
@@ -91,13 +108,28 @@ impl<'a, 'b> Runner<'a, 'b> {
             .map(|client| {
                 [0, 1].map(|_| {
                     let tenant = &names.tenants[TENANT_OF[client]];
-                    let key = api_key::issue(fixture.db, &tenant.into(), CLIENTS[client], &[READ, WRITE].concat());
+                    let key = api_key::issue(
+                        fixture.db,
+                        &tenant.into(),
+                        CLIENTS[client],
+                        &[READ, WRITE].concat(),
+                    );
                     let key = key.unwrap_or_else(|error| panic!("a key can be issued: {error}"));
-                    ApiKey { caller: fixture.caller.with_api_key(Some(key)), rights: Rights::All }
+                    ApiKey {
+                        caller: fixture.caller.with_api_key(Some(key)),
+                        rights: Rights::All,
+                    }
                 })
             })
             .collect();
-        Runner { fixture, names, api_keys, model: Model::default(), tried: Vec::new(), log: String::new() }
+        Runner {
+            fixture,
+            names,
+            api_keys,
+            model: Model::default(),
+            tried: Vec::new(),
+            log: String::new(),
+        }
     }
 
     /// The cleaner asks every tenant, so those that are done with are taken from its way.
@@ -119,7 +151,11 @@ impl<'a, 'b> Runner<'a, 'b> {
                 _ => Ok(()),
             },
             Step::Broken { client, broken } => self.broken(*client, *broken).await,
-            Step::Rights { client, slot, rights } => {
+            Step::Rights {
+                client,
+                slot,
+                rights,
+            } => {
                 self.set_rights(*client, *slot, *rights);
                 Ok(())
             }
@@ -135,7 +171,11 @@ impl<'a, 'b> Runner<'a, 'b> {
                 self.expire(*tenant, *nth);
                 Ok(())
             }
-            Step::Erp { tenant, nth, status } => {
+            Step::Erp {
+                tenant,
+                nth,
+                status,
+            } => {
                 self.erp_answers(*tenant, *nth, status).await;
                 Ok(())
             }
@@ -148,20 +188,52 @@ impl<'a, 'b> Runner<'a, 'b> {
         let count = self.tried.len();
         let earlier = |nth: usize| (count > 0).then(|| self.tried[nth % count].clone());
         let attempt = match what {
-            Try::New { client, slot, key, draft, spelling } => {
+            Try::New {
+                client,
+                slot,
+                key,
+                draft,
+                spelling,
+            } => {
                 let intent = resolve::intent(&self.model, *client, draft);
-                let keyed = KeyedIntent { client: *client, key: format!("k\"{key}"), intent };
-                Attempt { keyed, slot: *slot, spelling: spelling.clone() }
+                let keyed = KeyedIntent {
+                    client: *client,
+                    key: format!("k\"{key}"),
+                    intent,
+                };
+                Attempt {
+                    keyed,
+                    slot: *slot,
+                    spelling: spelling.clone(),
+                }
             }
-            Try::Again { nth, client, slot, spelling } => {
+            Try::Again {
+                nth,
+                client,
+                slot,
+                spelling,
+            } => {
                 let mut keyed = earlier(*nth)?;
                 keyed.client = client.unwrap_or(keyed.client);
-                Attempt { keyed, slot: *slot, spelling: spelling.clone() }
+                Attempt {
+                    keyed,
+                    slot: *slot,
+                    spelling: spelling.clone(),
+                }
             }
-            Try::Otherwise { nth, slot, number, spelling } => {
+            Try::Otherwise {
+                nth,
+                slot,
+                number,
+                spelling,
+            } => {
                 let mut keyed = earlier(*nth)?;
                 keyed.intent = keyed.intent.changed(*number);
-                Attempt { keyed, slot: *slot, spelling: spelling.clone() }
+                Attempt {
+                    keyed,
+                    slot: *slot,
+                    spelling: spelling.clone(),
+                }
             }
         };
         self.tried.push(attempt.keyed.clone());
@@ -171,7 +243,8 @@ impl<'a, 'b> Runner<'a, 'b> {
     async fn one(&mut self, attempt: Attempt) -> Verdict {
         let answer = send(self.request(&attempt)).await;
         self.note(&attempt, &answer);
-        self.judge_in(&mut self.model.clone(), &attempt, &answer).map(|model| self.model = model)
+        self.judge_in(&mut self.model.clone(), &attempt, &answer)
+            .map(|model| self.model = model)
     }
 
     /// Two at the same time come to what they come to one after the other, whichever is first.
@@ -181,26 +254,38 @@ impl<'a, 'b> Runner<'a, 'b> {
         self.log.push_str("both at once:\n");
         self.note(&one, &first);
         self.note(&other, &second);
-        let orders = [[(&one, &first), (&other, &second)], [(&other, &second), (&one, &first)]];
+        let orders = [
+            [(&one, &first), (&other, &second)],
+            [(&other, &second), (&one, &first)],
+        ];
         let mut differences = String::new();
         for [(one, first), (other, second)] in orders {
             let fits = self
                 .judge_in(&mut self.model.clone(), one, first)
                 .and_then(|mut model| self.judge_in(&mut model, other, second))
-                .and_then(|model| rows::compare(&model, &self.names, self.fixture.database).map(|()| model));
+                .and_then(|model| {
+                    rows::compare(&model, &self.names, self.fixture.database).map(|()| model)
+                });
             match fits {
                 Ok(model) => {
                     self.model = model;
                     return Ok(());
                 }
-                Err(difference) => writeln!(differences, "in one order: {difference}").expect("text takes text"),
+                Err(difference) => {
+                    writeln!(differences, "in one order: {difference}").expect("text takes text")
+                }
             }
         }
         Err(differences)
     }
 
     /// The model after this try; the rights of the API key are looked at before anything else.
-    fn judge_in(&self, model: &mut Model, attempt: &Attempt, answer: &Response) -> Result<Model, String> {
+    fn judge_in(
+        &self,
+        model: &mut Model,
+        attempt: &Attempt,
+        answer: &Response,
+    ) -> Result<Model, String> {
         match self.api_keys[attempt.keyed.client][attempt.slot].rights {
             Rights::Revoked => unrecorded(answer, 401, "Unauthenticated")?,
             Rights::ReadOnly => unrecorded(answer, 403, "Forbidden")?,
@@ -210,7 +295,11 @@ impl<'a, 'b> Runner<'a, 'b> {
     }
 
     fn request(&self, attempt: &Attempt) -> reqwest::RequestBuilder {
-        let Attempt { keyed, slot, spelling } = attempt;
+        let Attempt {
+            keyed,
+            slot,
+            spelling,
+        } = attempt;
         let intent = &keyed.intent;
         let caller = &self.api_keys[keyed.client][*slot].caller;
         let path = intent.kind.path(&spelling.segment(&intent.target));
@@ -222,19 +311,37 @@ impl<'a, 'b> Runner<'a, 'b> {
         if let Some(tags) = &intent.if_none_match {
             request = request.header("If-None-Match", tags);
         }
-        match spelling.body(&intent.body, intent.kind.optional_fields(), intent.kind.is_order()) {
-            Some(body) => request.header("Content-Type", "application/json").body(body),
+        match spelling.body(
+            &intent.body,
+            intent.kind.optional_fields(),
+            intent.kind.is_order(),
+        ) {
+            Some(body) => request
+                .header("Content-Type", "application/json")
+                .body(body),
             None => request,
         }
     }
 
     fn note(&mut self, attempt: &Attempt, answer: &Response) {
-        let KeyedIntent { client, key, intent } = &attempt.keyed;
+        let KeyedIntent {
+            client,
+            key,
+            intent,
+        } = &attempt.keyed;
         let Attempt { slot, spelling, .. } = attempt;
         let replayed = answer.header("idempotent-replayed").unwrap_or("-");
         let code = answer.json()["error"].as_str().unwrap_or("done").to_owned();
-        let end = if replayed == "true" { "replayed" } else { &code };
-        *self.fixture.ends.entry(format!("{} {end}", intent.kind.name())).or_default() += 1;
+        let end = if replayed == "true" {
+            "replayed"
+        } else {
+            &code
+        };
+        *self
+            .fixture
+            .ends
+            .entry(format!("{} {end}", intent.kind.name()))
+            .or_default() += 1;
         writeln!(
             self.log,
             "client {client}, API key {slot}, {} {} key={key} {} {spelling:?}\n  -> {} replayed={replayed} {}",

@@ -65,7 +65,8 @@ pub struct Spelling(BTreeSet<Twist>);
 /// Mostly the plain form, else any mixture.
 pub fn any_spelling() -> BoxedStrategy<Spelling> {
     let plain = Just(Spelling::default());
-    let twisted = subsequence(ALL.to_vec(), 1..=5).prop_map(|twists| Spelling(twists.into_iter().collect()));
+    let twisted =
+        subsequence(ALL.to_vec(), 1..=5).prop_map(|twists| Spelling(twists.into_iter().collect()));
     prop_oneof![2 => plain, 3 => twisted].boxed()
 }
 
@@ -88,7 +89,11 @@ impl Spelling {
 
     /// The idempotency key as it stands in the header.
     pub fn key(&self, key: &str) -> String {
-        if self.has(Twist::QuotedKey) { format!("\"{}\"", key.replace('"', "\\\"")) } else { key.to_owned() }
+        if self.has(Twist::QuotedKey) {
+            format!("\"{}\"", key.replace('"', "\\\""))
+        } else {
+            key.to_owned()
+        }
     }
 
     /// One segment of a path.
@@ -128,7 +133,11 @@ impl Spelling {
     }
 
     fn write(&self, text: &mut String, name: &str, value: &Value, in_bag: bool) {
-        let blank = if self.has(Twist::Blanks) { "\r\n\t " } else { "" };
+        let blank = if self.has(Twist::Blanks) {
+            "\r\n\t "
+        } else {
+            ""
+        };
         match value {
             Value::Object(fields) => {
                 let mut fields: Vec<(&String, &Value)> = fields.iter().collect();
@@ -158,7 +167,9 @@ impl Spelling {
             }
             Value::String(content) if !in_bag => self.write_text(text, name, content),
             Value::String(content) => self.write_string(text, content),
-            Value::Number(number) if self.has(Twist::ZerosInNumbers) => write!(text, "{number}.0").expect("text"),
+            Value::Number(number) if self.has(Twist::ZerosInNumbers) => {
+                write!(text, "{number}.0").expect("text")
+            }
             other => write!(text, "{other}").expect("text"),
         }
     }
@@ -168,9 +179,12 @@ impl Spelling {
             return self.write_decimal(text, content);
         }
         match name {
-            "currency" if self.has(Twist::LowerCase) => self.write_string(text, &content.to_lowercase()),
+            "currency" if self.has(Twist::LowerCase) => {
+                self.write_string(text, &content.to_lowercase())
+            }
             name if INSTANTS.contains(&name) && self.has(Twist::Offset) => {
-                let instant = chrono::DateTime::parse_from_rfc3339(content).expect("the plain form has instants");
+                let instant = chrono::DateTime::parse_from_rfc3339(content)
+                    .expect("the plain form has instants");
                 let east = chrono::FixedOffset::east_opt(5400).expect("an hour and a half");
                 self.write_string(text, &instant.with_timezone(&east).to_rfc3339());
             }
@@ -181,9 +195,15 @@ impl Spelling {
     fn write_decimal(&self, text: &mut String, decimal: &str) {
         let point = if decimal.contains('.') { "" } else { "." };
         let zeros = format!("{decimal}{point}00");
-        let fraction = decimal.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+        let fraction = decimal
+            .split_once('.')
+            .map_or(0, |(_, fraction)| fraction.len());
         let digits = decimal.replace('.', "");
-        let digits = if digits.len() > 1 { digits.trim_start_matches('0') } else { &digits };
+        let digits = if digits.len() > 1 {
+            digits.trim_start_matches('0')
+        } else {
+            &digits
+        };
         if self.has(Twist::ZerosInText) {
             let (sign, unsigned) = zeros.split_at(usize::from(zeros.starts_with('-')));
             self.write_string(text, &format!("{sign}00{unsigned}"));

@@ -18,7 +18,11 @@ pub enum Step {
     /// A request that is rejected before the claim.
     Broken { client: usize, broken: Broken },
     /// An API key gets other rights, or its own back.
-    Rights { client: usize, slot: usize, rights: Rights },
+    Rights {
+        client: usize,
+        slot: usize,
+        rights: Rights,
+    },
     /// Time passes for the n-th claim.
     Age { nth: usize, age: Age },
     /// The cleaner comes by.
@@ -26,34 +30,83 @@ pub enum Step {
     /// Time passes for the n-th reservation of a tenant that may expire.
     Expire { tenant: usize, nth: usize },
     /// The ERP answers about the n-th order of a tenant.
-    Erp { tenant: usize, nth: usize, status: &'static str },
+    Erp {
+        tenant: usize,
+        nth: usize,
+        status: &'static str,
+    },
     /// Something is read.
-    Read { client: usize, slot: usize, read: Read },
+    Read {
+        client: usize,
+        slot: usize,
+        read: Read,
+    },
 }
 
 /// A command that is sent, or sent again.
 #[derive(Clone, Debug)]
 pub enum Try {
     /// By one of the two API keys of a client, under one of few idempotency keys.
-    New { client: usize, slot: usize, key: usize, draft: Draft, spelling: Spelling },
+    New {
+        client: usize,
+        slot: usize,
+        key: usize,
+        draft: Draft,
+        spelling: Spelling,
+    },
     /// The n-th try again, under the same key, in any spelling; by another client where one is
     /// named.
-    Again { nth: usize, client: Option<usize>, slot: usize, spelling: Spelling },
+    Again {
+        nth: usize,
+        client: Option<usize>,
+        slot: usize,
+        spelling: Spelling,
+    },
     /// Another body under the key and to the path of the n-th try.
-    Otherwise { nth: usize, slot: usize, number: usize, spelling: Spelling },
+    Otherwise {
+        nth: usize,
+        slot: usize,
+        number: usize,
+        spelling: Spelling,
+    },
 }
 
 /// What a client wants.
 #[derive(Clone, Debug)]
 pub enum Draft {
     Create(OrderBody),
-    Put { order: OrderName, precondition: Precondition, content: Content },
-    Cancel { order: OrderName, reason: bool },
-    Pay { order: OrderName, amount: &'static str, currency: &'static str, reference: Option<usize> },
-    Stock { sku: usize, on_hand: &'static str },
-    Reserve { lines: Vec<(usize, &'static str)>, order: Option<OrderName>, expires: Option<Expires> },
-    Release { reservation: usize },
-    Send { order: OrderName, template: &'static str, locale: Option<&'static str> },
+    Put {
+        order: OrderName,
+        precondition: Precondition,
+        content: Content,
+    },
+    Cancel {
+        order: OrderName,
+        reason: bool,
+    },
+    Pay {
+        order: OrderName,
+        amount: &'static str,
+        currency: &'static str,
+        reference: Option<usize>,
+    },
+    Stock {
+        sku: usize,
+        on_hand: &'static str,
+    },
+    Reserve {
+        lines: Vec<(usize, &'static str)>,
+        order: Option<OrderName>,
+        expires: Option<Expires>,
+    },
+    Release {
+        reservation: usize,
+    },
+    Send {
+        order: OrderName,
+        template: &'static str,
+        locale: Option<&'static str>,
+    },
 }
 
 /// An order by a name that means something in any sequence.
@@ -139,7 +192,13 @@ pub enum Read {
 pub fn any_steps(most: usize) -> BoxedStrategy<Vec<Step>> {
     let steps = prop::collection::vec(any_step(), 1..=most);
     (any::<bool>(), steps)
-        .prop_map(|(stocked, steps)| if stocked { [opening(), steps].concat() } else { steps })
+        .prop_map(|(stocked, steps)| {
+            if stocked {
+                [opening(), steps].concat()
+            } else {
+                steps
+            }
+        })
         .boxed()
 }
 
@@ -154,9 +213,28 @@ fn opening() -> Vec<Step> {
         extra: None,
         fault: None,
     };
-    let drafts = [Draft::Stock { sku: 0, on_hand: "5" }, Draft::Stock { sku: 1, on_hand: "2.5" }, Draft::Create(order)];
-    let new = |(key, draft)| Try::New { client: 0, slot: 0, key, draft, spelling: Spelling::default() };
-    (OPENING_KEYS..).zip(drafts).map(|(key, draft)| Step::Try(new((key, draft)))).collect()
+    let drafts = [
+        Draft::Stock {
+            sku: 0,
+            on_hand: "5",
+        },
+        Draft::Stock {
+            sku: 1,
+            on_hand: "2.5",
+        },
+        Draft::Create(order),
+    ];
+    let new = |(key, draft)| Try::New {
+        client: 0,
+        slot: 0,
+        key,
+        draft,
+        spelling: Spelling::default(),
+    };
+    (OPENING_KEYS..)
+        .zip(drafts)
+        .map(|(key, draft)| Step::Try(new((key, draft))))
+        .collect()
 }
 
 /// Keys of the first steps, and of concurrent requests that collide on an order or a SKU and not on
@@ -183,7 +261,13 @@ fn any_concurrent_pair() -> BoxedStrategy<Step> {
             }),
         ]
     };
-    let new = |key, draft| Try::New { client: 0, slot: 0, key, draft, spelling: Spelling::default() };
+    let new = |key, draft| Try::New {
+        client: 0,
+        slot: 0,
+        key,
+        draft,
+        spelling: Spelling::default(),
+    };
     (CONCURRENT_KEYS..CONCURRENT_KEYS + 20, draft(), draft())
         .prop_map(move |(key, one, other)| Step::Concurrent(new(key, one), new(key + 20, other)))
         .boxed()
@@ -200,8 +284,7 @@ fn any_step() -> BoxedStrategy<Step> {
         Broken::PlainText,
         Broken::NoApiKey,
     ]);
-    let rights =
-        prop_oneof![3 => Just(Rights::All), 1 => select(vec![Rights::Revoked, Rights::ReadOnly, Rights::WriteOnly])];
+    let rights = prop_oneof![3 => Just(Rights::All), 1 => select(vec![Rights::Revoked, Rights::ReadOnly, Rights::WriteOnly])];
     let says = select(vec!["confirmed", "rejected"]);
     prop_oneof![
         24 => any_try().prop_map(Step::Try),
@@ -225,12 +308,40 @@ fn any_client() -> BoxedStrategy<usize> {
 }
 
 fn any_try() -> BoxedStrategy<Try> {
-    let new = (any_client(), 0..2_usize, 0..8_usize, any_draft(), any_spelling())
-        .prop_map(|(client, slot, key, draft, spelling)| Try::New { client, slot, key, draft, spelling });
-    let again = (0..25_usize, prop::option::weighted(0.2, any_client()), 0..2_usize, any_spelling())
-        .prop_map(|(nth, client, slot, spelling)| Try::Again { nth, client, slot, spelling });
-    let otherwise = (0..25_usize, 0..2_usize, 0..2_usize, any_spelling())
-        .prop_map(|(nth, slot, number, spelling)| Try::Otherwise { nth, slot, number, spelling });
+    let new = (
+        any_client(),
+        0..2_usize,
+        0..8_usize,
+        any_draft(),
+        any_spelling(),
+    )
+        .prop_map(|(client, slot, key, draft, spelling)| Try::New {
+            client,
+            slot,
+            key,
+            draft,
+            spelling,
+        });
+    let again = (
+        0..25_usize,
+        prop::option::weighted(0.2, any_client()),
+        0..2_usize,
+        any_spelling(),
+    )
+        .prop_map(|(nth, client, slot, spelling)| Try::Again {
+            nth,
+            client,
+            slot,
+            spelling,
+        });
+    let otherwise = (0..25_usize, 0..2_usize, 0..2_usize, any_spelling()).prop_map(
+        |(nth, slot, number, spelling)| Try::Otherwise {
+            nth,
+            slot,
+            number,
+            spelling,
+        },
+    );
     prop_oneof![7 => new, 3 => again, 1 => otherwise].boxed()
 }
 
@@ -264,31 +375,51 @@ fn any_draft() -> BoxedStrategy<Draft> {
         1 => Just(Content::AsItStands),
         3 => (0..3_usize).prop_map(Content::Noted),
     ];
-    let put = (chosen, precondition, content).prop_map(|(order, precondition, content)| Draft::Put {
-        order,
-        precondition,
-        content,
-    });
+    let put =
+        (chosen, precondition, content).prop_map(|(order, precondition, content)| Draft::Put {
+            order,
+            precondition,
+            content,
+        });
     let amount = prop_oneof![6 => select(vec!["1", "2.5", "10"]), 1 => select(vec!["0", "1.005"])];
-    let pay = (any_order_name(), amount, prop_oneof![5 => Just("EUR"), 1 => Just("USD")], prop::option::of(0..2_usize))
-        .prop_map(|(order, amount, currency, reference)| Draft::Pay { order, amount, currency, reference });
+    let pay = (
+        any_order_name(),
+        amount,
+        prop_oneof![5 => Just("EUR"), 1 => Just("USD")],
+        prop::option::of(0..2_usize),
+    )
+        .prop_map(|(order, amount, currency, reference)| Draft::Pay {
+            order,
+            amount,
+            currency,
+            reference,
+        });
     let on_hand = prop_oneof![8 => select(vec!["0", "1", "5", "20"]), 1 => Just("-1")];
     let stock = (0..SKUS.len(), on_hand).prop_map(|(sku, on_hand)| Draft::Stock { sku, on_hand });
-    let line = (0..SKUS.len(), prop_oneof![8 => select(vec!["1", "0.5", "2"]), 1 => Just("0")]);
+    let line = (
+        0..SKUS.len(),
+        prop_oneof![8 => select(vec!["1", "0.5", "2"]), 1 => Just("0")],
+    );
     let expires = prop_oneof![4 => Just(Expires::Future), 1 => Just(Expires::Past)];
     let reserve = (
         prop::collection::vec(line, 1..=2),
         prop::option::weighted(0.5, any_order_name()),
         prop::option::weighted(0.4, expires),
     )
-        .prop_map(|(lines, order, expires)| Draft::Reserve { lines, order, expires });
-    let template = prop_oneof![6 => select(vec!["order-confirmation", "payment-received"]), 1 => Just("spam")];
+        .prop_map(|(lines, order, expires)| Draft::Reserve {
+            lines,
+            order,
+            expires,
+        });
+    let template =
+        prop_oneof![6 => select(vec!["order-confirmation", "payment-received"]), 1 => Just("spam")];
     let locale = prop::option::weighted(0.3, select(vec!["en", "de"]));
-    let send = (any_order_name(), template, locale).prop_map(|(order, template, locale)| Draft::Send {
-        order,
-        template,
-        locale,
-    });
+    let send =
+        (any_order_name(), template, locale).prop_map(|(order, template, locale)| Draft::Send {
+            order,
+            template,
+            locale,
+        });
     prop_oneof![
         6 => any_order().prop_map(Draft::Create),
         4 => put,

@@ -16,7 +16,8 @@ async fn stale_id_cache_misdirects_no_order_or_payment() {
     let order = json!({"customerId": "c", "currency": "EUR", "totals": {"gross": "11.9"},
         "items": [{"lineId": "1", "sku": "ABC", "qty": 1, "total": "10", "taxes": [{"rate": 19}]}]});
     let messages = |reference: &str| {
-        let paid = json!({"paymentId": reference, "amount": "11.9", "currency": "EUR", "method": "card"});
+        let paid =
+            json!({"paymentId": reference, "amount": "11.9", "currency": "EUR", "method": "card"});
         let back = json!({"refundId": reference, "orderId": "o", "amount": "5.95", "currency": "EUR", "items": []});
         [
             delivery(MessageType::OrderCreated, reference, &order),
@@ -30,18 +31,47 @@ async fn stale_id_cache_misdirects_no_order_or_payment() {
         let gateway = sales::gateway(&connection(&odoo, options));
         odoo.with(|odoo| odoo.stale = Some(("second", stale.clone())));
         for sent in ["first", "second"].into_iter().flat_map(messages) {
-            assert_eq!(gateway.find(&sent).await, Ok(None), "{stale} {}", sent.message_id);
-            assert_eq!(gateway.send(&sent).await.map(|taken| taken.before), Ok(false));
-            assert_eq!(gateway.find(&sent).await.map(|taken| taken.is_some()), Ok(true));
+            assert_eq!(
+                gateway.find(&sent).await,
+                Ok(None),
+                "{stale} {}",
+                sent.message_id
+            );
+            assert_eq!(
+                gateway.send(&sent).await.map(|taken| taken.before),
+                Ok(false)
+            );
+            assert_eq!(
+                gateway.find(&sent).await.map(|taken| taken.is_some()),
+                Ok(true)
+            );
         }
-        let told = |records: &[Value], at: &str| json!(records.iter().map(|one| one.pointer(at)).collect::<Vec<_>>());
+        let told = |records: &[Value], at: &str| {
+            json!(
+                records
+                    .iter()
+                    .map(|one| one.pointer(at))
+                    .collect::<Vec<_>>()
+            )
+        };
         odoo.with(|odoo| {
-            assert_eq!(told(&odoo.orders, "/sent/0/origin"), json!(["first", "second"]));
-            assert_eq!(told(&odoo.payments, "/sent/memo"), json!(["S00001 first", "S00002 second"]));
-            assert_eq!(told(&odoo.credit_notes, "/sent/0/invoice_origin"), json!(["S00001", "S00002"]));
+            assert_eq!(
+                told(&odoo.orders, "/sent/0/origin"),
+                json!(["first", "second"])
+            );
+            assert_eq!(
+                told(&odoo.payments, "/sent/memo"),
+                json!(["S00001 first", "S00002 second"])
+            );
+            assert_eq!(
+                told(&odoo.credit_notes, "/sent/0/invoice_origin"),
+                json!(["S00001", "S00002"])
+            );
         });
         assert_eq!(
-            gateway.send(&delivery(MessageType::OrderCancelled, "second", &order)).await,
+            gateway
+                .send(&delivery(MessageType::OrderCancelled, "second", &order))
+                .await,
             Ok(Receipt::CANCELLED)
         );
         assert_eq!(told(&orders(&odoo), "/state"), json!(["sale", "cancel"]));
@@ -52,17 +82,33 @@ async fn stale_id_cache_misdirects_no_order_or_payment() {
 #[actix_web::test]
 async fn hidden_sale_does_not_complete_a_cancellation() {
     let odoo = FakeOdoo::start();
-    gateway(&odoo).send(&created(&small(1))).await.expect("it is taken");
-    odoo.with(|odoo| (odoo.stale, odoo.orders[0]["sent"][0]["origin"]) = (Some(("order", json!(false))), json!("")));
+    gateway(&odoo)
+        .send(&created(&small(1)))
+        .await
+        .expect("it is taken");
+    odoo.with(|odoo| {
+        (odoo.stale, odoo.orders[0]["sent"][0]["origin"]) =
+            (Some(("order", json!(false))), json!(""))
+    });
     let cancel = delivery(MessageType::OrderCancelled, "web/1", &small(1));
-    assert!(matches!(gateway(&odoo).send(&cancel).await, Err(Failure::NotDelivered(_))));
+    assert!(matches!(
+        gateway(&odoo).send(&cancel).await,
+        Err(Failure::NotDelivered(_))
+    ));
 }
 
 #[actix_web::test]
 async fn restricted_user_is_reported_as_misconfigured() {
     let odoo = FakeOdoo::start();
-    let (gateway, sent) = (gateway(&odoo), Outgoing { number: 3, ..created(&small(1)) });
-    let names_the_group = |failure| matches!(failure, Failure::Misconfigured(text) if text.contains("all_leads"));
+    let (gateway, sent) = (
+        gateway(&odoo),
+        Outgoing {
+            number: 3,
+            ..created(&small(1))
+        },
+    );
+    let names_the_group =
+        |failure| matches!(failure, Failure::Misconfigured(text) if text.contains("all_leads"));
     odoo.with(|odoo| odoo.forbidden = Some("sales of others"));
     odoo.script("sale.order/load", &[Action::Reject]);
     assert!(gateway.send(&sent).await.is_err_and(names_the_group));
@@ -83,9 +129,22 @@ async fn rejection_is_final_only_after_a_permission_check() {
         let odoo = FakeOdoo::start();
         odoo.script("sale.order/load", &vec![Action::Reject; rejections]);
         odoo.script("sale.order/has_access", &[right]);
-        let told = gateway(&odoo).send(&Outgoing { number: 3, ..created(&small(1)) }).await;
-        assert_eq!(told.as_ref().map(drop).map_err(sales::name_of), meaning, "{rejections} {right:?}");
-        assert_eq!(odoo.requests("sale.order/has_access"), rejections.min(1), "only a rejection costs these questions");
+        let told = gateway(&odoo)
+            .send(&Outgoing {
+                number: 3,
+                ..created(&small(1))
+            })
+            .await;
+        assert_eq!(
+            told.as_ref().map(drop).map_err(sales::name_of),
+            meaning,
+            "{rejections} {right:?}"
+        );
+        assert_eq!(
+            odoo.requests("sale.order/has_access"),
+            rejections.min(1),
+            "only a rejection costs these questions"
+        );
     }
 }
 
@@ -96,10 +155,26 @@ async fn odoo_crash_rejects_no_order() {
         "Missing required value for the field 'group_rfq'.\nModel: 'Contact' (res.partner)",
     ] {
         for call in ["res.partner/load", "sale.order/load"] {
-            let (odoo, sent) = (FakeOdoo::start(), Outgoing { number: 9, ..created(&small(2)) });
+            let (odoo, sent) = (
+                FakeOdoo::start(),
+                Outgoing {
+                    number: 9,
+                    ..created(&small(2))
+                },
+            );
             odoo.script(call, &[Action::RejectWith(words)]);
-            assert_eq!(gateway(&odoo).send(&sent).await, Err(Failure::Crashed(words.to_owned())), "{call}");
-            assert!(!gateway(&odoo).send(&sent).await.expect("the deploy is over").before);
+            assert_eq!(
+                gateway(&odoo).send(&sent).await,
+                Err(Failure::Crashed(words.to_owned())),
+                "{call}"
+            );
+            assert!(
+                !gateway(&odoo)
+                    .send(&sent)
+                    .await
+                    .expect("the deploy is over")
+                    .before
+            );
         }
     }
 }
@@ -116,7 +191,11 @@ async fn an_edit_adds_each_line_without_a_line_id_once() {
         odoo.script("sale.order.line/load", &[Action::ExecuteThenCut]);
         let edit = delivery(MessageType::OrderAmended, "web/1", &order);
         let failure = gateway.send(&edit).await.expect_err("the response is lost");
-        assert_eq!(orders(&odoo)[0]["order_line"], json!([1, 2, 3]), "{failure}");
+        assert_eq!(
+            orders(&odoo)[0]["order_line"],
+            json!([1, 2, 3]),
+            "{failure}"
+        );
     }
     assert_eq!(odoo.requests("sale.order.line/load"), 2);
 }

@@ -26,7 +26,10 @@ async fn refund_creates_one_credit_note_despite_lost_responses() {
     let said = "the order's sale no longer exists in the ERP".to_owned();
     assert_eq!(gateway.send(&early).await, Err(Failure::Rejected(said)));
     gateway.send(&created(&order())).await.expect("it is taken");
-    gateway.advance(&created(&order())).await.expect("it is confirmed");
+    gateway
+        .advance(&created(&order()))
+        .await
+        .expect("it is confirmed");
     for (id, amount, items, count) in [
         ("ref_1", "19.99", json!([{"lineId": "1", "qty": 1}]), 1),
         // Of shipping alone, and of something that no line says.
@@ -36,26 +39,52 @@ async fn refund_creates_one_credit_note_despite_lost_responses() {
         let sent = refund("web/1", &order(), &back(id, amount, &items));
         assert_eq!(gateway.find(&sent).await, Ok(None));
         odoo.script("account.move/load", &[Action::ExecuteThenCut]);
-        assert!(matches!(gateway.send(&sent).await, Err(Failure::Unknown(_))), "{id}");
-        assert_eq!(gateway.find(&sent).await, Ok(Some(Receipt::already_there(None))));
+        assert!(
+            matches!(gateway.send(&sent).await, Err(Failure::Unknown(_))),
+            "{id}"
+        );
+        assert_eq!(
+            gateway.find(&sent).await,
+            Ok(Some(Receipt::already_there(None)))
+        );
         assert_eq!(gateway.send(&sent).await, Ok(Receipt::already_there(None)));
         let notes = odoo.with(|odoo| odoo.credit_notes.clone());
         let note = notes.last().expect("it is there");
         let total: f64 = amount.parse().expect("a number");
         assert_eq!(
-            (&note["amount_total"], note["sent"][1].as_array().map(Vec::len)),
+            (
+                &note["amount_total"],
+                note["sent"][1].as_array().map(Vec::len)
+            ),
             (&json!(total), Some(count)),
             "{id}"
         );
-        let head = ["move_type", "partner_id/.id", "invoice_origin", "ref", "narration"]
-            .map(|column| &note["sent"][0][column]);
+        let head = [
+            "move_type",
+            "partner_id/.id",
+            "invoice_origin",
+            "ref",
+            "narration",
+        ]
+        .map(|column| &note["sent"][0][column]);
         assert_eq!(head, ["out_refund", "2", "S00001", "o", "Too small"]);
     }
     assert_eq!(odoo.with(|odoo| odoo.credit_notes.len()), 3, "each once");
-    assert_eq!(orders(&odoo)[0]["invoice_status"], "no", "the sale is left alone");
+    assert_eq!(
+        orders(&odoo)[0]["invoice_status"],
+        "no",
+        "the sale is left alone"
+    );
     odoo.with(|odoo| odoo.orders[0]["state"] = json!("cancel"));
-    gateway.send(&refund("web/1", &order(), &back("ref_4", "10", &json!([])))).await.expect("it is taken");
-    assert_eq!(odoo.with(|odoo| odoo.credit_notes[3]["state"].clone()), "cancel", "there is no invoice to credit");
+    gateway
+        .send(&refund("web/1", &order(), &back("ref_4", "10", &json!([]))))
+        .await
+        .expect("it is taken");
+    assert_eq!(
+        odoo.with(|odoo| odoo.credit_notes[3]["state"].clone()),
+        "cancel",
+        "there is no invoice to credit"
+    );
 }
 
 #[actix_web::test]
@@ -63,18 +92,32 @@ async fn missing_permission_blocks_only_refunds() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     odoo.with(|odoo| odoo.forbidden = Some("account.move"));
-    gateway.send(&created(&order())).await.expect("orders go on");
+    gateway
+        .send(&created(&order()))
+        .await
+        .expect("orders go on");
     let sent = refund("web/1", &order(), &back("ref_1", "4.90", &json!([])));
-    for failure in [gateway.find(&sent).await.map(drop), gateway.send(&sent).await.map(drop)] {
-        let Err(Failure::Conflict(said)) = failure else { panic!("{failure:?}") };
-        assert!(said.contains("add the group account.group_account_invoice"), "{said}");
+    for failure in [
+        gateway.find(&sent).await.map(drop),
+        gateway.send(&sent).await.map(drop),
+    ] {
+        let Err(Failure::Conflict(said)) = failure else {
+            panic!("{failure:?}")
+        };
+        assert!(
+            said.contains("add the group account.group_account_invoice"),
+            "{said}"
+        );
     }
     odoo.with(|odoo| odoo.forbidden = None);
     assert!(gateway.send(&sent).await.is_ok());
     // Nobody knows the taxes of an order that tells none.
     let bare = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "unitPrice": 5}]});
     let sent = refund("web/1", &bare, &back("ref_2", "5", &json!([])));
-    assert!(matches!(gateway.send(&sent).await, Err(Failure::Conflict(_))));
+    assert!(matches!(
+        gateway.send(&sent).await,
+        Err(Failure::Conflict(_))
+    ));
 }
 
 /// Odoo rounds the amount and the tax of each rate: 1.73 + 0.07 + 0.17 are a cent more than the
@@ -83,22 +126,38 @@ async fn missing_permission_blocks_only_refunds() {
 async fn rounding_difference_becomes_a_credit_note_line() {
     let odoo = FakeOdoo::start();
     odoo.with(|odoo| odoo.rounds_globally = true);
-    let gateway =
-        sales::gateway(&connection(&odoo, r#"{"database":"shop","taxes":{"21":21},"skus":{"rounding":"ROUNDING"}}"#));
+    let gateway = sales::gateway(&connection(
+        &odoo,
+        r#"{"database":"shop","taxes":{"21":21},"skus":{"rounding":"ROUNDING"}}"#,
+    ));
     let mut order = order();
     order["items"][0]["taxes"][0]["rate"] = json!(21);
     gateway.send(&created(&order)).await.expect("it is taken");
     let items = json!([{"lineId": "1", "qty": 0, "amount": "0.96"}, {"lineId": "2", "qty": 0, "amount": "1.00"}]);
     let sent = refund("web/1", &order, &back("ref_1", "1.96", &items));
-    for (step, is_done) in [("account.move/load", false), ("account.move.line/load", true)] {
+    for (step, is_done) in [
+        ("account.move/load", false),
+        ("account.move.line/load", true),
+    ] {
         odoo.script(step, &[Action::ExecuteThenCut]);
-        assert!(matches!(gateway.send(&sent).await, Err(Failure::Unknown(_))), "{step}");
-        assert_eq!(gateway.find(&sent).await.map(|found| found.is_some()), Ok(is_done), "{step}");
+        assert!(
+            matches!(gateway.send(&sent).await, Err(Failure::Unknown(_))),
+            "{step}"
+        );
+        assert_eq!(
+            gateway.find(&sent).await.map(|found| found.is_some()),
+            Ok(is_done),
+            "{step}"
+        );
     }
     assert_eq!(gateway.send(&sent).await, Ok(Receipt::already_there(None)));
     let notes = odoo.with(|odoo| odoo.credit_notes.clone());
     assert_eq!(
-        (notes.len(), &notes[0]["amount_total"], &notes[0]["invoice_line_ids"]),
+        (
+            notes.len(),
+            &notes[0]["amount_total"],
+            &notes[0]["invoice_line_ids"]
+        ),
         (1, &json!(1.96), &json!([1, 2, 3]))
     );
 }

@@ -14,7 +14,8 @@ fn taxed(rate: u32) -> Value {
 }
 
 fn payment(reference: &str) -> Outgoing {
-    let paid = json!({"paymentId": reference, "amount": "11.9", "currency": "EUR", "method": "card"});
+    let paid =
+        json!({"paymentId": reference, "amount": "11.9", "currency": "EUR", "method": "card"});
     delivery(MessageType::PaymentReceived, reference, &paid)
 }
 
@@ -28,7 +29,10 @@ async fn a_paid_order_reads_no_master_data_and_looks_up_once() {
         let order = delivery(MessageType::OrderCreated, reference, &taxed(19));
         gateway.send(&order).await.expect("it is created");
         gateway.advance(&order).await.expect("it is confirmed");
-        gateway.send(&payment(reference)).await.expect("it is booked");
+        gateway
+            .send(&payment(reference))
+            .await
+            .expect("it is booked");
     }
     let expected = [
         "ir.model.data/check_object_reference",
@@ -51,10 +55,22 @@ async fn master_data_is_read_again_before_a_rejection_and_in_a_retry() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     odoo.with(|odoo| odoo.archived_tax = Some(17));
-    for (reference, rate, number, reads) in [("1", 19, 1, 1), ("2", 7, 1, 2), ("3", 7, 1, 2), ("4", 7, 2, 3)] {
-        let order = Outgoing { number, ..delivery(MessageType::OrderCreated, reference, &taxed(rate)) };
+    for (reference, rate, number, reads) in [
+        ("1", 19, 1, 1),
+        ("2", 7, 1, 2),
+        ("3", 7, 1, 2),
+        ("4", 7, 2, 3),
+    ] {
+        let order = Outgoing {
+            number,
+            ..delivery(MessageType::OrderCreated, reference, &taxed(rate))
+        };
         gateway.send(&order).await.expect(reference);
-        assert_eq!(odoo.requests("account.tax/search_read"), reads, "{reference}");
+        assert_eq!(
+            odoo.requests("account.tax/search_read"),
+            reads,
+            "{reference}"
+        );
         odoo.with(|odoo| odoo.archived_tax = None);
     }
 }
@@ -64,9 +80,15 @@ async fn a_remembered_id_that_names_another_sale_is_looked_up_again() {
     for field in ["origin", "create_date"] {
         let odoo = FakeOdoo::start();
         let gateway = sales::gateway(&connection(&odoo, OPTIONS));
-        gateway.send(&created(&small(1))).await.expect("it is created");
+        gateway
+            .send(&created(&small(1)))
+            .await
+            .expect("it is created");
         odoo.with(|odoo| odoo.orders[0][field] = json!("another"));
-        odoo.script("ir.model.data/check_object_reference", &[support::scripted::Action::NotFound]);
+        odoo.script(
+            "ir.model.data/check_object_reference",
+            &[support::scripted::Action::NotFound],
+        );
         assert!(gateway.send(&payment("web/1")).await.is_err(), "{field}");
         assert_eq!(odoo.requests("account.payment/load"), 0);
     }

@@ -25,7 +25,11 @@ struct Replay {
 
 impl Behaviour for Replay {
     fn name(request: &Request) -> String {
-        request.path.trim_start_matches("/jsonrpc?").trim_start_matches("/web/webclient/").to_owned()
+        request
+            .path
+            .trim_start_matches("/jsonrpc?")
+            .trim_start_matches("/web/webclient/")
+            .to_owned()
     }
 
     fn execute(&mut self, request: &Request) -> String {
@@ -46,8 +50,14 @@ impl Behaviour for Replay {
 
 fn replay(recording: &str) -> (Scripted<Replay>, Box<dyn Gateway>) {
     let odoo = Scripted::<Replay>::start();
-    odoo.with(|odoo| odoo.responses = serde_json::from_str::<Value>(recording).expect("JSON")["responses"].take());
-    let gateway = sales::gateway(&sales::connection("odoo", &format!("http://{}", odoo.address()), OPTIONS));
+    odoo.with(|odoo| {
+        odoo.responses = serde_json::from_str::<Value>(recording).expect("JSON")["responses"].take()
+    });
+    let gateway = sales::gateway(&sales::connection(
+        "odoo",
+        &format!("http://{}", odoo.address()),
+        OPTIONS,
+    ));
     (odoo, gateway)
 }
 
@@ -55,17 +65,40 @@ fn replay(recording: &str) -> (Scripted<Replay>, Box<dyn Gateway>) {
 async fn errors_with_status_200_are_classified_by_name() {
     for recording in [ODOO_17, ODOO_18] {
         for (call, error, meaning, text) in [
-            ("res.users/authenticate", "wrong login", "unauthorized", "--login service"),
-            ("res.users/authenticate", "wrong database", "not delivered", "does the database 'shop' exist"),
+            (
+                "res.users/authenticate",
+                "wrong login",
+                "unauthorized",
+                "--login service",
+            ),
+            (
+                "res.users/authenticate",
+                "wrong database",
+                "not delivered",
+                "does the database 'shop' exist",
+            ),
             (LOOKUP, "wrong key", "unauthorized", SECRET.0),
-            (LOOKUP, "missing right", "misconfigured", "lacks a permission"),
-            ("sale.order/default_get", "missing model", "misconfigured", "the ERP has no sale.order"),
+            (
+                LOOKUP,
+                "missing right",
+                "misconfigured",
+                "lacks a permission",
+            ),
+            (
+                "sale.order/default_get",
+                "missing model",
+                "misconfigured",
+                "the ERP has no sale.order",
+            ),
             (LOOKUP, "rejection", "unreachable", "rejected the lookup"),
         ] {
             let (odoo, gateway) = replay(recording);
             odoo.with(|odoo| odoo.responses[call] = odoo.responses[error].clone());
             let failure = gateway.find(&created(&small(1))).await.expect_err(error);
-            assert!(name_of(&failure) == meaning && failure.to_string().contains(text), "{error}: {failure:?}");
+            assert!(
+                name_of(&failure) == meaning && failure.to_string().contains(text),
+                "{error}: {failure:?}"
+            );
         }
     }
 }
@@ -73,11 +106,22 @@ async fn errors_with_status_200_are_classified_by_name() {
 #[actix_web::test]
 async fn a_proxys_response_is_no_success_and_reveals_no_key() {
     let (odoo, gateway) = replay(ODOO_18);
-    let quoted = json!({"name": "builtins.TypeError", "message": format!("bad request: {}", SECRET.1)});
-    for (response, text) in [(json!({}), "does not show"), (json!({"jsonrpc": "2.0", "error": quoted}), "[API key]")] {
+    let quoted =
+        json!({"name": "builtins.TypeError", "message": format!("bad request: {}", SECRET.1)});
+    for (response, text) in [
+        (json!({}), "does not show"),
+        (json!({"jsonrpc": "2.0", "error": quoted}), "[API key]"),
+    ] {
         odoo.with(|odoo| odoo.responses[LOOKUP] = response);
-        let failure = gateway.find(&created(&small(1))).await.expect_err(text).to_string();
-        assert!(failure.contains(text) && !failure.contains(SECRET.1), "{failure}");
+        let failure = gateway
+            .find(&created(&small(1)))
+            .await
+            .expect_err(text)
+            .to_string();
+        assert!(
+            failure.contains(text) && !failure.contains(SECRET.1),
+            "{failure}"
+        );
     }
 }
 
@@ -85,11 +129,22 @@ async fn a_proxys_response_is_no_success_and_reveals_no_key() {
 async fn an_upgrade_of_odoo_needs_no_new_settings() {
     let (odoo, gateway) = replay(ODOO_17);
     let of_18 = serde_json::from_str::<Value>(ODOO_18).expect("JSON")["responses"].take();
-    for (upgrade, logins) in [(None, 1), (None, 1), (Some(of_18), 2), (Some(Value::Null), 2)] {
+    for (upgrade, logins) in [
+        (None, 1),
+        (None, 1),
+        (Some(of_18), 2),
+        (Some(Value::Null), 2),
+    ] {
         if let Some(responses) = upgrade {
             odoo.with(|odoo| odoo.responses = responses);
         }
-        assert_eq!((gateway.link("web/1").await, odoo.requests("res.users/authenticate")), (Ok(None), logins));
+        assert_eq!(
+            (
+                gateway.link("web/1").await,
+                odoo.requests("res.users/authenticate")
+            ),
+            (Ok(None), logins)
+        );
     }
     assert_eq!(odoo.requests(&format!("/json/2/{LOOKUP}")), 1);
 }
@@ -99,13 +154,30 @@ async fn check_says_what_a_version_lacks() {
     let odoo = FakeOdoo::start();
     odoo.with(|odoo| odoo.missing_field = Some("printed"));
     for (version, options, said) in [
-        ("16.0", OPTIONS, "Odoo 16.0 is too old; the service needs Odoo 17 or later"),
-        ("saas~18.3", support::odoo::OPTIONS, "repeat 'erp set' with --login"),
-        ("21.0", OPTIONS, "hides them from the API user: stock.picking.printed"),
+        (
+            "16.0",
+            OPTIONS,
+            "Odoo 16.0 is too old; the service needs Odoo 17 or later",
+        ),
+        (
+            "saas~18.3",
+            support::odoo::OPTIONS,
+            "repeat 'erp set' with --login",
+        ),
+        (
+            "21.0",
+            OPTIONS,
+            "hides them from the API user: stock.picking.printed",
+        ),
     ] {
         odoo.with(|odoo| odoo.version = Some(version));
-        let checked = sales::gateway(&connection(&odoo, options)).ping(created(&small(1)).now).await;
-        assert!(matches!(&checked, Err(Failure::Misconfigured(text)) if text.ends_with(said)), "{checked:?}");
+        let checked = sales::gateway(&connection(&odoo, options))
+            .ping(created(&small(1)).now)
+            .await;
+        assert!(
+            matches!(&checked, Err(Failure::Misconfigured(text)) if text.ends_with(said)),
+            "{checked:?}"
+        );
     }
 }
 
@@ -115,25 +187,44 @@ async fn odoo_20_gets_a_warning_and_sells_by_weight() {
     odoo.with(|odoo| (odoo.version, odoo.missing_field) = (Some("20.0"), Some("rounding")));
     let gateway = gateway(&odoo);
     assert!(
-        gateway.choices().await.expect("it responds")[0].starts_with("warning: the service is tested up to Odoo 19")
+        gateway.choices().await.expect("it responds")[0]
+            .starts_with("warning: the service is tested up to Odoo 19")
     );
     let order = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "COFFEE", "qty": 250, "unit": "GRM"}]});
     gateway.send(&created(&order)).await.expect("it is created");
-    assert_eq!(orders(&odoo)[0]["sent"][1][0]["order_line/product_uom_qty"], "0.25");
+    assert_eq!(
+        orders(&odoo)[0]["sent"][1][0]["order_line/product_uom_qty"],
+        "0.25"
+    );
 }
 
 #[actix_web::test]
 async fn a_draft_whose_number_is_taken_is_posted_with_the_next() {
     for (state_of_other, is_taken) in [("posted", true), ("draft", false)] {
         let odoo = FakeOdoo::start();
-        let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","journals":{"card":6}}"#));
+        let gateway = sales::gateway(&connection(
+            &odoo,
+            r#"{"database":"shop","journals":{"card":6}}"#,
+        ));
         gateway.send(&created(&small(1))).await.expect("it is sold");
-        let own = json!({"id": 1, "name": "PBNK1/2026/00001", "state": "draft", "posted_before": false});
+        let own =
+            json!({"id": 1, "name": "PBNK1/2026/00001", "state": "draft", "posted_before": false});
         let other = json!({"id": 2, "name": own["name"], "state": state_of_other});
         odoo.with(|odoo| odoo.credit_notes = vec![own, other]);
         odoo.script("account.payment/action_post", &[Action::Reject]);
-        let paid = json!({"paymentId": "pay_1", "amount": "5", "currency": "EUR", "method": "card"});
-        let sent = gateway.send(&sales::delivery(MessageType::PaymentReceived, "web/1", &paid)).await;
-        assert_eq!((sent.is_ok(), odoo.requests("account.move/write")), (is_taken, usize::from(is_taken)), "{sent:?}");
+        let paid =
+            json!({"paymentId": "pay_1", "amount": "5", "currency": "EUR", "method": "card"});
+        let sent = gateway
+            .send(&sales::delivery(
+                MessageType::PaymentReceived,
+                "web/1",
+                &paid,
+            ))
+            .await;
+        assert_eq!(
+            (sent.is_ok(), odoo.requests("account.move/write")),
+            (is_taken, usize::from(is_taken)),
+            "{sent:?}"
+        );
     }
 }

@@ -17,8 +17,14 @@ use support::world::TENANT;
 /// Like [`super::upgraded`], for version 0.2.0.
 pub fn upgraded(dialect: Dialect) -> (Database, Value) {
     let (dump, recording) = match dialect {
-        Dialect::Sqlite => (include_str!("v0_2/sqlite.sql"), include_str!("v0_2/sqlite.json")),
-        Dialect::Postgres => (include_str!("v0_2/postgres.sql"), include_str!("v0_2/postgres.json")),
+        Dialect::Sqlite => (
+            include_str!("v0_2/sqlite.sql"),
+            include_str!("v0_2/sqlite.json"),
+        ),
+        Dialect::Postgres => (
+            include_str!("v0_2/postgres.sql"),
+            include_str!("v0_2/postgres.json"),
+        ),
     };
     load_and_migrate(dialect, dump, recording)
 }
@@ -34,15 +40,29 @@ async fn stored_responses_replay_byte_for_byte() {
 #[tokio::test]
 async fn open_issues_keep_their_ids_and_codes() {
     let issues = |page: &Value| -> Vec<Value> {
-        let lists = page.as_object().expect("an object").values().filter_map(Value::as_array);
-        lists.flatten().map(|issue| json!([issue["deliveryId"], issue["operationId"], issue["code"]])).collect()
+        let lists = page
+            .as_object()
+            .expect("an object")
+            .values()
+            .filter_map(Value::as_array);
+        lists
+            .flatten()
+            .map(|issue| json!([issue["deliveryId"], issue["operationId"], issue["code"]]))
+            .collect()
     };
     for dialect in DIALECTS {
         let (database, recording) = upgraded(dialect);
         let service = Process::serve(database.url(), &[]);
-        let operator = Caller::new(service.address(), Some(text(&recording["apiKeys"]["acme"]).to_owned()));
+        let operator = Caller::new(
+            service.address(),
+            Some(text(&recording["apiKeys"]["acme"]).to_owned()),
+        );
         let page = operator.get("/v1/stuck?limit=100").await.expect(200).json();
-        assert_eq!(issues(&page), issues(&recording["stuck"]["acme"]), "{dialect:?}");
+        assert_eq!(
+            issues(&page),
+            issues(&recording["stuck"]["acme"]),
+            "{dialect:?}"
+        );
     }
 }
 
@@ -51,12 +71,20 @@ async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {
     for dialect in DIALECTS {
         let (database, _) = upgraded(dialect);
         let erp = FakeErp::start();
-        database.execute(&format!("UPDATE connections SET url = '{}' WHERE kind = 'webhook'", erp.url()));
+        database.execute(&format!(
+            "UPDATE connections SET url = '{}' WHERE kind = 'webhook'",
+            erp.url()
+        ));
         database.execute("UPDATE connections SET paused_at = NULL");
         let waiting = "outbox WHERE state = 'waiting'";
-        assert_eq!(database.count(waiting), 10, "the migrations neither add nor drop a message");
-        let webhooks =
-            database.rows(&format!("SELECT message_id, payload FROM {waiting} AND tenant_id = 'globex' ORDER BY 1"));
+        assert_eq!(
+            database.count(waiting),
+            10,
+            "the migrations neither add nor drop a message"
+        );
+        let webhooks = database.rows(&format!(
+            "SELECT message_id, payload FROM {waiting} AND tenant_id = 'globex' ORDER BY 1"
+        ));
         let expected = database.rows(&format!(
             "SELECT message_id, state, attempts FROM outbox WHERE state <> 'waiting' \
              UNION ALL SELECT message_id, 'delivered', 1 FROM {waiting} ORDER BY 1"
@@ -65,13 +93,22 @@ async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {
         let relay = ManualRelay::on(&database, &[]);
         while database.count(waiting) > 0 {
             make_due_on(&database);
-            assert_ne!(relay.step().await, 0, "{dialect:?}: the relay skips a waiting message");
+            assert_ne!(
+                relay.step().await,
+                0,
+                "{dialect:?}: the relay skips a waiting message"
+            );
         }
 
-        assert_eq!(database.rows("SELECT message_id, state, attempts FROM outbox ORDER BY 1"), expected, "{dialect:?}");
+        assert_eq!(
+            database.rows("SELECT message_id, state, attempts FROM outbox ORDER BY 1"),
+            expected,
+            "{dialect:?}"
+        );
         let posts = erp.requests("POST").into_iter();
-        let mut sent: Vec<Value> =
-            posts.map(|post| json!({"message_id": post.header("idempotency-key"), "payload": post.body})).collect();
+        let mut sent: Vec<Value> = posts
+            .map(|post| json!({"message_id": post.header("idempotency-key"), "payload": post.body}))
+            .collect();
         sent.sort_by_key(|post| post["message_id"].to_string());
         assert_eq!(sent, webhooks, "{dialect:?}");
     }
@@ -100,10 +137,16 @@ fn refunds_are_split_by_the_balance() {
         let mut db = connect(&database);
         let found = expected.map(|(id, _)| {
             let row = order::by_shop_id(&mut db, TENANT, CHANNEL, id).expect("the database works");
-            let ledger = ledger::load(&mut db, TENANT, &row.expect("the fixture has it")).expect("it is readable");
+            let ledger = ledger::load(&mut db, TENANT, &row.expect("the fixture has it"))
+                .expect("it is readable");
             let balance = ledger.balance();
             let mugs = ledger.goods_of(&ledger.order.items[0]).due();
-            let figures = [balance.repaid, balance.credited(), balance.owed().expect("it has a total"), mugs];
+            let figures = [
+                balance.repaid,
+                balance.credited(),
+                balance.owed().expect("it has a total"),
+                mugs,
+            ];
             (id, figures.map(|figure| figure.normalize().to_string()))
         });
         assert_eq!(json!(found), json!(expected), "{dialect:?}");

@@ -13,32 +13,53 @@ fn any_body(table: &'static Object) -> BoxedStrategy<Json> {
         .fields
         .iter()
         .map(|field| {
-            let value = prop_oneof![12 => any_value(&field.kind), 1 => Just(Json::Null), 1 => any_json()];
+            let value =
+                prop_oneof![12 => any_value(&field.kind), 1 => Just(Json::Null), 1 => any_json()];
             prop::option::weighted(0.6, value.prop_map(|value| (field.name.into(), value)))
         })
         .collect();
-    let unknown = prop::option::weighted(0.1, any_json().prop_map(|value| ("frobnicate".into(), value)));
+    let unknown = prop::option::weighted(
+        0.1,
+        any_json().prop_map(|value| ("frobnicate".into(), value)),
+    );
     (fields, unknown)
-        .prop_map(|(fields, unknown)| Json::Object(fields.into_iter().flatten().chain(unknown).collect()))
+        .prop_map(|(fields, unknown)| {
+            Json::Object(fields.into_iter().flatten().chain(unknown).collect())
+        })
         .boxed()
 }
 
 fn any_value(kind: &'static Kind) -> BoxedStrategy<Json> {
-    let text =
-        |choices: &'static [&'static str]| prop::sample::select(choices).prop_map(|text| Json::Text(text.to_owned()));
+    let text = |choices: &'static [&'static str]| {
+        prop::sample::select(choices).prop_map(|text| Json::Text(text.to_owned()))
+    };
     match kind {
         Kind::Text { .. } => "[a-bľ ]{0,3}".prop_map(Json::Text).boxed(),
         Kind::Token(tokens) => text(tokens).boxed(),
         Kind::Decimal(_) => any_decimal().prop_map(Json::Text).boxed(),
         Kind::Currency => text(&["EUR", "jpy", "KWD", "XXX", "eu"]).boxed(),
         Kind::Country => text(&["SK", "xk", "ZZ"]).boxed(),
-        Kind::Instant => text(&["2026-03-02T08:15:31Z", "2026-03-02T09:15:31.50+01:00", "2026-03-02"]).boxed(),
+        Kind::Instant => text(&[
+            "2026-03-02T08:15:31Z",
+            "2026-03-02T09:15:31.50+01:00",
+            "2026-03-02",
+        ])
+        .boxed(),
         Kind::Unit => text(&["C62", "KGM", "kg"]).boxed(),
         Kind::Bool => any::<bool>().prop_map(Json::Bool).boxed(),
-        Kind::List { of, .. } => prop::collection::vec(any_value(of), 0..3).prop_map(Json::Array).boxed(),
+        Kind::List { of, .. } => prop::collection::vec(any_value(of), 0..3)
+            .prop_map(Json::Array)
+            .boxed(),
         Kind::Object(table) => any_body(table),
         Kind::FreeForm { .. } => prop::collection::btree_map("[a-c]", any_json(), 0..3)
-            .prop_map(|fields| Json::Object(fields.into_iter().map(|(name, value)| (name.into(), value)).collect()))
+            .prop_map(|fields| {
+                Json::Object(
+                    fields
+                        .into_iter()
+                        .map(|(name, value)| (name.into(), value))
+                        .collect(),
+                )
+            })
             .boxed(),
     }
 }
@@ -49,41 +70,64 @@ fn any_decimal() -> impl Strategy<Value = String> {
 
 /// An order that keeps every rule: what it leaves out and in varies, and so do its figures.
 fn valid_order() -> impl Strategy<Value = Json> {
-    let line =
-        (1u32..1_000, 0u32..100_000, any::<bool>(), prop::sample::select(vec!["product", "shipping", "discount"]));
+    let line = (
+        1u32..1_000,
+        0u32..100_000,
+        any::<bool>(),
+        prop::sample::select(vec!["product", "shipping", "discount"]),
+    );
     let lines = prop::collection::vec(line, 1..6);
-    (lines, any::<bool>(), any::<bool>(), "[a-zľ🙏 ]{0,20}").prop_map(|(lines, including_tax, with_totals, note)| {
-        let number = |number: u32| Json::Number(Number::from(number));
-        let object = |fields: Vec<(&'static str, Json)>| {
-            Json::Object(fields.into_iter().map(|(name, value)| (name.into(), value)).collect())
-        };
-        let sum: u32 = lines.iter().map(|(_, total, ..)| total).sum();
-        let items = lines.into_iter().enumerate().map(|(index, (qty, total, child, kind))| {
-            let mut line = vec![
-                ("lineId", Json::Text(index.to_string())),
-                ("name", Json::Text("Ž".to_owned())),
-                ("kind", Json::Text(kind.to_owned())),
-                ("qty", number(qty)),
-                ("total", number(total)),
+    (lines, any::<bool>(), any::<bool>(), "[a-zľ🙏 ]{0,20}").prop_map(
+        |(lines, including_tax, with_totals, note)| {
+            let number = |number: u32| Json::Number(Number::from(number));
+            let object = |fields: Vec<(&'static str, Json)>| {
+                Json::Object(
+                    fields
+                        .into_iter()
+                        .map(|(name, value)| (name.into(), value))
+                        .collect(),
+                )
+            };
+            let sum: u32 = lines.iter().map(|(_, total, ..)| total).sum();
+            let items = lines
+                .into_iter()
+                .enumerate()
+                .map(|(index, (qty, total, child, kind))| {
+                    let mut line = vec![
+                        ("lineId", Json::Text(index.to_string())),
+                        ("name", Json::Text("Ž".to_owned())),
+                        ("kind", Json::Text(kind.to_owned())),
+                        ("qty", number(qty)),
+                        ("total", number(total)),
+                    ];
+                    if child && index > 0 {
+                        line.push(("parentLineId", Json::Text("0".to_owned())));
+                    }
+                    object(line)
+                });
+            let mut order = vec![
+                ("customerId", Json::Text("c".to_owned())),
+                ("currency", Json::Text("eur".to_owned())),
+                ("items", Json::Array(items.collect())),
+                ("pricesIncludeTax", Json::Bool(including_tax)),
+                ("note", Json::Text(note)),
+                (
+                    "extensions",
+                    object(vec![("a", Json::Null), ("b", number(sum))]),
+                ),
             ];
-            if child && index > 0 {
-                line.push(("parentLineId", Json::Text("0".to_owned())));
+            if with_totals {
+                order.push((
+                    "totals",
+                    object(vec![(
+                        if including_tax { "gross" } else { "net" },
+                        number(sum),
+                    )]),
+                ));
             }
-            object(line)
-        });
-        let mut order = vec![
-            ("customerId", Json::Text("c".to_owned())),
-            ("currency", Json::Text("eur".to_owned())),
-            ("items", Json::Array(items.collect())),
-            ("pricesIncludeTax", Json::Bool(including_tax)),
-            ("note", Json::Text(note)),
-            ("extensions", object(vec![("a", Json::Null), ("b", number(sum))])),
-        ];
-        if with_totals {
-            order.push(("totals", object(vec![(if including_tax { "gross" } else { "net" }, number(sum))])));
-        }
-        object(order)
-    })
+            object(order)
+        },
+    )
 }
 
 /// Endless small decisions, drawn by the property test so that they shrink with it.
@@ -119,7 +163,11 @@ fn respell(table: &Object, body: &Json, choices: &mut Choices) -> Json {
         };
         fields.extend(value.map(|value| (field.name.into(), value)));
     }
-    fields.extend(sent.iter().filter(|(name, _)| table.field(name).is_none()).cloned());
+    fields.extend(
+        sent.iter()
+            .filter(|(name, _)| table.field(name).is_none())
+            .cloned(),
+    );
     shuffle(&mut fields, choices);
     Json::Object(fields)
 }
@@ -136,7 +184,9 @@ fn absence(field: &FieldSchema, choices: &mut Choices) -> Option<Json> {
 
 fn respell_value(kind: &Kind, value: &Json, choices: &mut Choices) -> Json {
     match (kind, value) {
-        (Kind::Decimal(_), Json::Text(text)) => respell_decimal(text, choices).unwrap_or_else(|| value.clone()),
+        (Kind::Decimal(_), Json::Text(text)) => {
+            respell_decimal(text, choices).unwrap_or_else(|| value.clone())
+        }
         (Kind::Decimal(_), Json::Number(number)) => Json::Text(number.as_str().to_owned()),
         (Kind::Currency | Kind::Country, Json::Text(text)) => match choices.below(2) {
             0 => Json::Text(text.to_ascii_lowercase()),
@@ -144,9 +194,12 @@ fn respell_value(kind: &Kind, value: &Json, choices: &mut Choices) -> Json {
         },
         (Kind::Instant, Json::Text(text)) => Json::Text(text.replace('Z', "+00:00")),
         (Kind::Object(table), value) => respell(table, value, choices),
-        (Kind::List { of, .. }, Json::Array(elements)) => {
-            Json::Array(elements.iter().map(|element| respell_value(of, element, choices)).collect())
-        }
+        (Kind::List { of, .. }, Json::Array(elements)) => Json::Array(
+            elements
+                .iter()
+                .map(|element| respell_value(of, element, choices))
+                .collect(),
+        ),
         (Kind::FreeForm { .. }, Json::Object(fields)) => {
             let mut fields = fields.clone();
             shuffle(&mut fields, choices);
@@ -158,7 +211,9 @@ fn respell_value(kind: &Kind, value: &Json, choices: &mut Choices) -> Json {
 
 fn respell_decimal(text: &str, choices: &mut Choices) -> Option<Json> {
     let number = Number::from_decimal(text)?;
-    let (sign, unsigned) = text.strip_prefix('-').map_or(("", text), |unsigned| ("-", unsigned));
+    let (sign, unsigned) = text
+        .strip_prefix('-')
+        .map_or(("", text), |unsigned| ("-", unsigned));
     Some(match choices.below(4) {
         0 => Json::Number(number),
         1 => Json::Text(number.as_str().to_owned()),
@@ -181,8 +236,10 @@ fn normal(body: &Json) -> String {
 /// The violations without their order, as `pointer code`.
 fn fault_set(body: &Json) -> Vec<String> {
     let violations = Order::parse(body).err().unwrap_or_default();
-    let mut violations: Vec<_> =
-        violations.iter().map(|violation| format!("{} {}", violation.pointer, violation.code)).collect();
+    let mut violations: Vec<_> = violations
+        .iter()
+        .map(|violation| format!("{} {}", violation.pointer, violation.code))
+        .collect();
     violations.sort();
     violations
 }

@@ -19,9 +19,19 @@ fn violations(text: &str) -> Vec<String> {
 fn an_order_names_its_customer_by_id_or_by_data() {
     let order = |who: &str| format!(r#"{{{who}"currency":"EUR","items":[{{"sku":"A","qty":1}}]}}"#);
     assert_eq!(violations(&order("")), ["/customerId Required"]);
-    assert_eq!(violations(&order(r#""customerId":null,"#)), ["/customerId Required"]);
-    assert_eq!(violations(&order(r#""customerId":5,"#)), ["/customerId WrongType"]);
-    for who in [r#""customerId":"c","#, r#""customer":{"guest":true},"#, r#""customerId":"c","customer":{},"#] {
+    assert_eq!(
+        violations(&order(r#""customerId":null,"#)),
+        ["/customerId Required"]
+    );
+    assert_eq!(
+        violations(&order(r#""customerId":5,"#)),
+        ["/customerId WrongType"]
+    );
+    for who in [
+        r#""customerId":"c","#,
+        r#""customer":{"guest":true},"#,
+        r#""customerId":"c","customer":{},"#,
+    ] {
         assert_eq!(violations(&order(who)), NONE, "{who}");
     }
 }
@@ -38,11 +48,31 @@ fn the_discounts_of_an_order_name_twenty_thousand_lines_at_most() {
 
 #[test]
 fn a_product_needs_a_sku_or_a_name_and_other_lines_do_not() {
-    assert_eq!(violations(&order_of_lines(r#"{"qty":1}"#)), ["/items/0/sku Required"]);
-    assert_eq!(violations(&order_of_lines(r#"{"qty":1,"name":""}"#)), ["/items/0/sku Required"]);
-    assert_eq!(violations(&order_of_lines(r#"{"qty":1,"name":"Med"}"#)), NONE);
-    for kind in ["shipping", "fee", "discount", "gift_card", "deposit", "rounding"] {
-        assert_eq!(violations(&order_of_lines(&format!(r#"{{"qty":1,"kind":"{kind}"}}"#))), NONE, "{kind}");
+    assert_eq!(
+        violations(&order_of_lines(r#"{"qty":1}"#)),
+        ["/items/0/sku Required"]
+    );
+    assert_eq!(
+        violations(&order_of_lines(r#"{"qty":1,"name":""}"#)),
+        ["/items/0/sku Required"]
+    );
+    assert_eq!(
+        violations(&order_of_lines(r#"{"qty":1,"name":"Med"}"#)),
+        NONE
+    );
+    for kind in [
+        "shipping",
+        "fee",
+        "discount",
+        "gift_card",
+        "deposit",
+        "rounding",
+    ] {
+        assert_eq!(
+            violations(&order_of_lines(&format!(r#"{{"qty":1,"kind":"{kind}"}}"#))),
+            NONE,
+            "{kind}"
+        );
     }
 }
 
@@ -52,7 +82,11 @@ fn line_ids_are_unique_and_parents_exist() {
         let lines: Vec<String> = parents
             .iter()
             .map(|(id, parent)| {
-                let parent = if parent.is_empty() { String::new() } else { format!(r#","parentLineId":"{parent}""#) };
+                let parent = if parent.is_empty() {
+                    String::new()
+                } else {
+                    format!(r#","parentLineId":"{parent}""#)
+                };
                 format!(r#"{{"sku":"A","qty":1,"lineId":"{id}"{parent}}}"#)
             })
             .collect();
@@ -65,27 +99,60 @@ fn line_ids_are_unique_and_parents_exist() {
     );
     assert_eq!(lines(&[("1", "x")]), ["/items/0/parentLineId UnknownLine"]);
     assert_eq!(lines(&[("1", "1")]), ["/items/0/parentLineId CyclicParent"]);
-    assert_eq!(lines(&[("1", "2"), ("2", "1"), ("3", "1")]), ["/items/0/parentLineId CyclicParent"]);
-    let two_circles = [("0", "1"), ("1", "2"), ("2", "1"), ("3", ""), ("4", "5"), ("5", "6"), ("6", "4")];
-    assert_eq!(lines(&two_circles), ["/items/1/parentLineId CyclicParent", "/items/4/parentLineId CyclicParent"]);
-    let chain: Vec<(String, String)> = (0..1_000).map(|line| (line.to_string(), (line + 1).to_string())).collect();
-    let chain: Vec<(&str, &str)> = chain.iter().map(|(id, parent)| (id.as_str(), parent.as_str())).collect();
+    assert_eq!(
+        lines(&[("1", "2"), ("2", "1"), ("3", "1")]),
+        ["/items/0/parentLineId CyclicParent"]
+    );
+    let two_circles = [
+        ("0", "1"),
+        ("1", "2"),
+        ("2", "1"),
+        ("3", ""),
+        ("4", "5"),
+        ("5", "6"),
+        ("6", "4"),
+    ];
+    assert_eq!(
+        lines(&two_circles),
+        [
+            "/items/1/parentLineId CyclicParent",
+            "/items/4/parentLineId CyclicParent"
+        ]
+    );
+    let chain: Vec<(String, String)> = (0..1_000)
+        .map(|line| (line.to_string(), (line + 1).to_string()))
+        .collect();
+    let chain: Vec<(&str, &str)> = chain
+        .iter()
+        .map(|(id, parent)| (id.as_str(), parent.as_str()))
+        .collect();
     assert_eq!(lines(&chain), ["/items/999/parentLineId UnknownLine"]);
 }
 
 #[test]
 fn only_lines_that_lower_an_order_may_be_negative() {
-    let line =
-        |kind: &str| line_with(&format!(r#""kind":"{kind}","unitPrice":-1,"total":"-1","taxes":[{{"amount":-0.2}}]"#));
+    let line = |kind: &str| {
+        line_with(&format!(
+            r#""kind":"{kind}","unitPrice":-1,"total":"-1","taxes":[{{"amount":-0.2}}]"#
+        ))
+    };
     for kind in ["discount", "gift_card", "rounding"] {
         assert_eq!(violations(&line(kind)), NONE, "{kind}");
     }
     for kind in ["product", "shipping", "fee", "deposit"] {
-        let expected = ["/items/0/unitPrice TooSmall", "/items/0/total TooSmall", "/items/0/taxes/0/amount TooSmall"];
+        let expected = [
+            "/items/0/unitPrice TooSmall",
+            "/items/0/total TooSmall",
+            "/items/0/taxes/0/amount TooSmall",
+        ];
         assert_eq!(violations(&line(kind)), expected, "{kind}");
     }
     assert_eq!(violations(&line_with(r#""unitPrice":"-0.00""#)), NONE);
-    assert_eq!(violations(&line("gift")), ["/items/0/kind NotOneOf"], "an unknown kind says nothing of the sign");
+    assert_eq!(
+        violations(&line("gift")),
+        ["/items/0/kind NotOneOf"],
+        "an unknown kind says nothing of the sign"
+    );
 }
 
 #[test]
@@ -96,8 +163,15 @@ fn discounts_name_lines_of_the_order() {
         )
     };
     assert_eq!(violations(&order(r#""1""#)), NONE);
-    assert_eq!(violations(&order(r#""1","2""#)), ["/discounts/0/appliesTo/1 UnknownLine"]);
-    assert_eq!(violations(&order(r#""A""#)), ["/discounts/0/appliesTo/0 UnknownLine"], "a SKU is not a line");
+    assert_eq!(
+        violations(&order(r#""1","2""#)),
+        ["/discounts/0/appliesTo/1 UnknownLine"]
+    );
+    assert_eq!(
+        violations(&order(r#""A""#)),
+        ["/discounts/0/appliesTo/0 UnknownLine"],
+        "a SKU is not a line"
+    );
 }
 
 #[test]
@@ -107,20 +181,38 @@ fn totals_have_at_most_the_digits_of_their_currency() {
             r#"{{"customerId":"c","currency":"{currency}","items":[{{"sku":"A","qty":1}}],"totals":{{"gross":{gross}}}}}"#
         ))
     };
-    for (currency, fits, too_fine) in
-        [("JPY", "1.00", "1.5"), ("eur", "1.230", "1.234"), ("KWD", "1.2340", "1.2345"), ("CLF", "1.2345", "1.23456")]
-    {
+    for (currency, fits, too_fine) in [
+        ("JPY", "1.00", "1.5"),
+        ("eur", "1.230", "1.234"),
+        ("KWD", "1.2340", "1.2345"),
+        ("CLF", "1.2345", "1.23456"),
+    ] {
         assert_eq!(order(currency, fits), NONE, "{currency} {fits}");
-        assert_eq!(order(currency, too_fine), ["/totals/gross TooManyDigits"], "{currency} {too_fine}");
+        assert_eq!(
+            order(currency, too_fine),
+            ["/totals/gross TooManyDigits"],
+            "{currency} {too_fine}"
+        );
     }
-    assert_eq!(order("???", "1.2345"), ["/currency NotACurrency"], "the digits of an unknown currency are unknown");
+    assert_eq!(
+        order("???", "1.2345"),
+        ["/currency NotACurrency"],
+        "the digits of an unknown currency are unknown"
+    );
 }
 
 /// An order in `currency` whose lines have these totals and taxes.
-fn with_totals(currency: &str, including_tax: bool, lines: &[(&str, &str)], totals: &str) -> String {
+fn with_totals(
+    currency: &str,
+    including_tax: bool,
+    lines: &[(&str, &str)],
+    totals: &str,
+) -> String {
     let lines: Vec<String> = lines
         .iter()
-        .map(|(total, tax)| format!(r#"{{"sku":"A","qty":1,"total":"{total}","taxes":[{{"amount":"{tax}"}}]}}"#))
+        .map(|(total, tax)| {
+            format!(r#"{{"sku":"A","qty":1,"total":"{total}","taxes":[{{"amount":"{tax}"}}]}}"#)
+        })
         .collect();
     format!(
         r#"{{"customerId":"c","currency":"{currency}","pricesIncludeTax":{including_tax},"items":[{}],"totals":{totals}}}"#,
@@ -131,34 +223,81 @@ fn with_totals(currency: &str, including_tax: bool, lines: &[(&str, &str)], tota
 #[test]
 fn totals_agree_with_the_lines_within_one_minor_unit_a_line() {
     let lines = [("10.00", "2.30"), ("5.00", "1.15")];
-    let eur = |including_tax: bool, totals: &str| violations(&with_totals("EUR", including_tax, &lines, totals));
+    let eur = |including_tax: bool, totals: &str| {
+        violations(&with_totals("EUR", including_tax, &lines, totals))
+    };
     for (including_tax, totals, expected) in [
-        (false, r#"{"net":"15","tax":"3.45","gross":"18.45"}"#, &NONE[..]),
-        (false, r#"{"net":"15.02","tax":"3.43","gross":"18.45"}"#, &NONE),
+        (
+            false,
+            r#"{"net":"15","tax":"3.45","gross":"18.45"}"#,
+            &NONE[..],
+        ),
+        (
+            false,
+            r#"{"net":"15.02","tax":"3.43","gross":"18.45"}"#,
+            &NONE,
+        ),
         (false, r#"{"net":"15.03"}"#, &["/totals/net TotalsDiffer"]),
         (false, r#"{"net":"14.97"}"#, &["/totals/net TotalsDiffer"]),
         (false, r#"{"tax":"3.48"}"#, &["/totals/tax TotalsDiffer"]),
-        (false, r#"{"net":"15","tax":"3.45","gross":"18.48"}"#, &["/totals/gross TotalsDiffer"]),
-        (false, r#"{"net":"15","tax":"3.45","gross":"18.5","rounding":"0.05"}"#, &NONE),
-        (false, r#"{"net":"15","tax":"3.45","gross":"18.4","rounding":"-0.05"}"#, &NONE),
-        (false, r#"{"net":"15","tax":"3.45","gross":"18.5","rounding":"-0.05"}"#, &["/totals/gross TotalsDiffer"]),
+        (
+            false,
+            r#"{"net":"15","tax":"3.45","gross":"18.48"}"#,
+            &["/totals/gross TotalsDiffer"],
+        ),
+        (
+            false,
+            r#"{"net":"15","tax":"3.45","gross":"18.5","rounding":"0.05"}"#,
+            &NONE,
+        ),
+        (
+            false,
+            r#"{"net":"15","tax":"3.45","gross":"18.4","rounding":"-0.05"}"#,
+            &NONE,
+        ),
+        (
+            false,
+            r#"{"net":"15","tax":"3.45","gross":"18.5","rounding":"-0.05"}"#,
+            &["/totals/gross TotalsDiffer"],
+        ),
         (false, r#"{"gross":"99"}"#, &NONE),
         (false, r#"{"net":"15","gross":"99"}"#, &NONE),
         (true, r#"{"gross":"15.00"}"#, &NONE),
         (true, r#"{"gross":"14.98"}"#, &NONE),
-        (true, r#"{"gross":"15.03"}"#, &["/totals/gross TotalsDiffer"]),
+        (
+            true,
+            r#"{"gross":"15.03"}"#,
+            &["/totals/gross TotalsDiffer"],
+        ),
         (true, r#"{"gross":"15.10","rounding":"0.10"}"#, &NONE),
-        (true, r#"{"net":"11.55","tax":"3.45","gross":"15.00"}"#, &NONE),
-        (true, r#"{"gross":"18.45"}"#, &["/totals/gross TotalsDiffer"]),
+        (
+            true,
+            r#"{"net":"11.55","tax":"3.45","gross":"15.00"}"#,
+            &NONE,
+        ),
+        (
+            true,
+            r#"{"gross":"18.45"}"#,
+            &["/totals/gross TotalsDiffer"],
+        ),
     ] {
-        assert_eq!(eur(including_tax, totals), expected, "{including_tax} {totals}");
+        assert_eq!(
+            eur(including_tax, totals),
+            expected,
+            "{including_tax} {totals}"
+        );
     }
 }
 
 #[test]
 fn the_tolerance_is_that_of_the_currency() {
     let order = |currency: &str, gross: &str| {
-        violations(&with_totals(currency, true, &[("100", "9")], &format!(r#"{{"gross":"{gross}"}}"#)))
+        violations(&with_totals(
+            currency,
+            true,
+            &[("100", "9")],
+            &format!(r#"{{"gross":"{gross}"}}"#),
+        ))
     };
     assert_eq!(order("JPY", "101"), NONE);
     assert_eq!(order("JPY", "102"), ["/totals/gross TotalsDiffer"]);
@@ -208,13 +347,19 @@ fn a_line_without_taxes_has_none_and_a_tax_without_an_amount_is_unknown() {
     assert_eq!(order(""), ["/totals/tax TotalsDiffer"]);
     assert_eq!(order(r#","taxes":[]"#), ["/totals/tax TotalsDiffer"]);
     assert_eq!(order(r#","taxes":[{"rate":23}]"#), NONE);
-    assert_eq!(order(r#","taxes":[{"rate":20,"amount":2},{"rate":3,"amount":"0.3"}]"#), NONE);
+    assert_eq!(
+        order(r#","taxes":[{"rate":20,"amount":2},{"rate":3,"amount":"0.3"}]"#),
+        NONE
+    );
 }
 
 #[test]
 fn a_thousand_lines_of_the_largest_amounts_add_up_exactly() {
     let lines = vec![("999999999999999.999999", "0"); 1_000];
-    assert_eq!(violations(&with_totals("EUR", true, &lines, r#"{"gross":"0"}"#)), ["/totals/gross TotalsDiffer"]);
+    assert_eq!(
+        violations(&with_totals("EUR", true, &lines, r#"{"gross":"0"}"#)),
+        ["/totals/gross TotalsDiffer"]
+    );
     let small = vec![("0.1", "0"); 1_000];
     let body = with_totals("EUR", true, &small, r#"{"gross":"100.00"}"#);
     assert_eq!(taken(&body).gross(), exact("100"));

@@ -59,44 +59,124 @@ fn an_empty_or_non_object_body_is_rejected() {
     for body in ["null", "[]", "\"\"", "1", "true"] {
         assert_eq!(codes(body), [" WrongType"], "{body}");
     }
-    assert_eq!(codes("{}"), ["/currency Required", "/items Required", "/customerId Required"]);
+    assert_eq!(
+        codes("{}"),
+        [
+            "/currency Required",
+            "/items Required",
+            "/customerId Required"
+        ]
+    );
     let nulls = r#"{"currency":null,"items":null,"customerId":null,"customer":null}"#;
-    assert_eq!(codes(nulls), ["/currency Required", "/items Required", "/customerId Required"]);
+    assert_eq!(
+        codes(nulls),
+        [
+            "/currency Required",
+            "/items Required",
+            "/customerId Required"
+        ]
+    );
 }
 
 #[test]
 fn every_field_limit_is_enforced() {
     let id = "x".repeat(65);
     let cases = [
-        (order_with(&format!(r#""externalOrderId":"{id}""#)), "/externalOrderId TooLong"),
-        (order_with(r#""externalOrderId":"""#), "/externalOrderId TooShort"),
-        (order_with(r#""externalOrderId":48211"#), "/externalOrderId WrongType"),
-        (order_with(&format!(r#""externalOrderNumber":"{id}""#)), "/externalOrderNumber TooLong"),
-        (order_with(&format!(r#""channel":"{id}""#)), "/channel TooLong"),
+        (
+            order_with(&format!(r#""externalOrderId":"{id}""#)),
+            "/externalOrderId TooLong",
+        ),
+        (
+            order_with(r#""externalOrderId":"""#),
+            "/externalOrderId TooShort",
+        ),
+        (
+            order_with(r#""externalOrderId":48211"#),
+            "/externalOrderId WrongType",
+        ),
+        (
+            order_with(&format!(r#""externalOrderNumber":"{id}""#)),
+            "/externalOrderNumber TooLong",
+        ),
+        (
+            order_with(&format!(r#""channel":"{id}""#)),
+            "/channel TooLong",
+        ),
         (order_with(r#""channel":"""#), "/channel TooShort"),
-        (order_with(&format!(r#""note":"{}""#, "ľ".repeat(5_001))), "/note TooLong"),
-        (order_with(r#""billingAddress":{"country":"UK"}"#), "/billingAddress/country NotACountry"),
-        (order_with(r#""billingAddress":{"lines":"a street"}"#), "/billingAddress/lines WrongType"),
-        (order_with(r#""payment":{"amount":"1e3"}"#), "/payment/amount NotADecimal"),
-        (order_with(r#""totals":{"gross":"1000000000000000"}"#), "/totals/gross TooManyDigits"),
-        (order_with(r#""totals":{"rounding":{}}"#), "/totals/rounding WrongType"),
-        (order_with(&format!(r#""extensions":{{"a":"{}"}}"#, "x".repeat(16 * 1024 - 7))), "/extensions TooLarge"),
-        (line_with(&format!(r#""name":"{}""#, "x".repeat(501))), "/items/0/name TooLong"),
-        (line_with(&format!(r#""lineId":"{id}""#)), "/items/0/lineId TooLong"),
+        (
+            order_with(&format!(r#""note":"{}""#, "ľ".repeat(5_001))),
+            "/note TooLong",
+        ),
+        (
+            order_with(r#""billingAddress":{"country":"UK"}"#),
+            "/billingAddress/country NotACountry",
+        ),
+        (
+            order_with(r#""billingAddress":{"lines":"a street"}"#),
+            "/billingAddress/lines WrongType",
+        ),
+        (
+            order_with(r#""payment":{"amount":"1e3"}"#),
+            "/payment/amount NotADecimal",
+        ),
+        (
+            order_with(r#""totals":{"gross":"1000000000000000"}"#),
+            "/totals/gross TooManyDigits",
+        ),
+        (
+            order_with(r#""totals":{"rounding":{}}"#),
+            "/totals/rounding WrongType",
+        ),
+        (
+            order_with(&format!(
+                r#""extensions":{{"a":"{}"}}"#,
+                "x".repeat(16 * 1024 - 7)
+            )),
+            "/extensions TooLarge",
+        ),
+        (
+            line_with(&format!(r#""name":"{}""#, "x".repeat(501))),
+            "/items/0/name TooLong",
+        ),
+        (
+            line_with(&format!(r#""lineId":"{id}""#)),
+            "/items/0/lineId TooLong",
+        ),
         (line_with(r#""unit":"KGMX""#), "/items/0/unit NotAUnit"),
         (line_with(r#""kind":"Product""#), "/items/0/kind NotOneOf"),
-        (line_with(r#""priceBaseQty":0"#), "/items/0/priceBaseQty TooSmall"),
-        (line_with(r#""unitPrice":"1.0000001""#), "/items/0/unitPrice TooManyDigits"),
-        (line_with(r#""total":"1.0000001""#), "/items/0/total TooManyDigits"),
-        (line_with(r#""taxes":[{"rate":"1000"}]"#), "/items/0/taxes/0/rate TooManyDigits"),
+        (
+            line_with(r#""priceBaseQty":0"#),
+            "/items/0/priceBaseQty TooSmall",
+        ),
+        (
+            line_with(r#""unitPrice":"1.0000001""#),
+            "/items/0/unitPrice TooManyDigits",
+        ),
+        (
+            line_with(r#""total":"1.0000001""#),
+            "/items/0/total TooManyDigits",
+        ),
+        (
+            line_with(r#""taxes":[{"rate":"1000"}]"#),
+            "/items/0/taxes/0/rate TooManyDigits",
+        ),
         (line_with(r#""taxes":{}"#), "/items/0/taxes WrongType"),
         (
-            line_with(&format!(r#""attributes":[{}]"#, vec![r#"{"name":"a","value":"b"}"#; 51].join(","))),
+            line_with(&format!(
+                r#""attributes":[{}]"#,
+                vec![r#"{"name":"a","value":"b"}"#; 51].join(",")
+            )),
             "/items/0/attributes TooMany",
         ),
         (order_of_lines(""), "/items TooFew"),
-        (order_of_lines(&vec![r#"{"sku":"A","qty":1}"#; 1_001].join(",")), "/items TooMany"),
-        (order_of_lines(&format!(r#"{{"sku":"{}","qty":1}}"#, "茶".repeat(256))), "/items/0/sku TooLong"),
+        (
+            order_of_lines(&vec![r#"{"sku":"A","qty":1}"#; 1_001].join(",")),
+            "/items TooMany",
+        ),
+        (
+            order_of_lines(&format!(r#"{{"sku":"{}","qty":1}}"#, "茶".repeat(256))),
+            "/items/0/sku TooLong",
+        ),
     ];
     for (body, expected) in cases {
         assert_eq!(codes(&body), [expected], "{body:.200}");
@@ -135,8 +215,12 @@ fn quantities_follow_the_grammar_of_decimals_and_their_digits() {
 
 #[test]
 fn only_payable_currencies_are_accepted() {
-    for currency in ["XXX", "XTS", "XAU", "XDR", "XAD", "EU", "EURO", "", "€", "978", "еur"] {
-        let body = format!(r#"{{"customerId":"c","currency":"{currency}","items":[{{"sku":"A","qty":1}}]}}"#);
+    for currency in [
+        "XXX", "XTS", "XAU", "XDR", "XAD", "EU", "EURO", "", "€", "978", "еur",
+    ] {
+        let body = format!(
+            r#"{{"customerId":"c","currency":"{currency}","items":[{{"sku":"A","qty":1}}]}}"#
+        );
         assert_eq!(codes(&body), ["/currency NotACurrency"], "{currency}");
     }
 }
@@ -168,7 +252,11 @@ fn a_timestamp_must_be_rfc_3339_with_an_offset() {
         "١٠٢٦-03-02T08:15:31Z",
         "",
     ] {
-        assert_eq!(codes(&order_with(&format!(r#""placedAt":"{instant}""#))), ["/placedAt NotAnInstant"], "{instant}");
+        assert_eq!(
+            codes(&order_with(&format!(r#""placedAt":"{instant}""#))),
+            ["/placedAt NotAnInstant"],
+            "{instant}"
+        );
     }
 }
 
@@ -177,10 +265,16 @@ fn the_error_response_is_short_for_any_body_in_matrix() {
     let lines = vec!["{}"; 100_000].join(",");
     let names: Vec<String> = (0..50_000).map(|index| format!("\"{index}\":0")).collect();
     let long = format!(r#"{{"{}":1}}"#, "n".repeat(1_000_000));
-    for body in [order_of_lines(&lines), format!("{{{}}}", names.join(",")), long] {
+    for body in [
+        order_of_lines(&lines),
+        format!("{{{}}}", names.join(",")),
+        long,
+    ] {
         let violations = rejected(&body);
         assert!(violations.len() <= Violations::LISTED + 1);
-        let size = serde_json::to_string(&violations).expect("violations have a JSON form").len();
+        let size = serde_json::to_string(&violations)
+            .expect("violations have a JSON form")
+            .len();
         assert!(size < 64 * 1024, "{size} bytes");
     }
     let violations = rejected(&order_of_lines(&lines));
@@ -189,7 +283,10 @@ fn the_error_response_is_short_for_any_body_in_matrix() {
     assert_eq!((last.pointer.as_str(), last.code), ("", code::MORE_FAULTS));
     assert_eq!(
         last.message,
-        format!("{} more violations were found; fix the listed ones first.", 200_001 - Violations::LISTED)
+        format!(
+            "{} more violations were found; fix the listed ones first.",
+            200_001 - Violations::LISTED
+        )
     );
 }
 
@@ -198,19 +295,31 @@ fn a_message_never_repeats_the_value_that_was_sent() {
     let secret = "Ďurčáková-777";
     let long = secret.repeat(500);
     let bodies = [
-        format!(r#"{{"currency":"{secret}","items":"{secret}","customer":"{secret}","placedAt":"{secret}"}}"#),
-        order_with(&format!(r#""note":"{long}","billingAddress":{{"country":"{secret}","lines":"{secret}"}}"#)),
+        format!(
+            r#"{{"currency":"{secret}","items":"{secret}","customer":"{secret}","placedAt":"{secret}"}}"#
+        ),
+        order_with(&format!(
+            r#""note":"{long}","billingAddress":{{"country":"{secret}","lines":"{secret}"}}"#
+        )),
         line_with(&format!(
             r#""qty2":"{secret}","lineId":"{long}","parentLineId":"{secret}","kind":"{secret}","unit":"{secret}","total":"{secret}""#
         )),
-        order_with(&format!(r#""extensions":"{secret}","discounts":[{{"appliesTo":["{secret}"]}}]"#)),
+        order_with(&format!(
+            r#""extensions":"{secret}","discounts":[{{"appliesTo":["{secret}"]}}]"#
+        )),
     ];
     for body in bodies {
         let violations = rejected(&body);
         let answer = serde_json::to_string(&violations).expect("violations have a JSON form");
-        assert!(!answer.contains("777") && !answer.contains("Ďurč"), "{answer}");
+        assert!(
+            !answer.contains("777") && !answer.contains("Ďurč"),
+            "{answer}"
+        );
         for violation in violations {
-            assert!(violation.message.ends_with('.') && violation.message.len() < 400, "{violation:?}");
+            assert!(
+                violation.message.ends_with('.') && violation.message.len() < 400,
+                "{violation:?}"
+            );
         }
     }
 }
@@ -220,6 +329,9 @@ fn the_list_of_codes_is_complete_and_unique() {
     let unique: HashSet<&str> = code::ALL.iter().copied().collect();
     assert_eq!(unique.len(), code::ALL.len());
     for code in unique {
-        assert!(code.chars().all(|letter| letter.is_ascii_alphabetic()), "{code}");
+        assert!(
+            code.chars().all(|letter| letter.is_ascii_alphabetic()),
+            "{code}"
+        );
     }
 }

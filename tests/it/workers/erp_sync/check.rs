@@ -31,14 +31,23 @@ async fn reprice(world: &World, odoo: &FakeOdoo, total: f64) {
 fn desk(world: &World) -> Vec<String> {
     let rows =
         world.rows("SELECT verdict AS word FROM order_checks UNION ALL SELECT code FROM issues WHERE state = 'open'");
-    rows.iter().map(|row| row["word"].as_str().expect("text").to_owned()).collect()
+    rows.iter()
+        .map(|row| row["word"].as_str().expect("text").to_owned())
+        .collect()
 }
 
 async fn accept(world: &World, operator: &Caller) {
     let open = world.rows("SELECT issue_id FROM issues WHERE state = 'open'");
     let issue_id = open[0]["issue_id"].as_str().expect("text");
     let decision = json!({"outcome": "done", "reason": "agreed by phone"});
-    operator.post(&format!("/v1/deliveries/{issue_id}/resolve"), issue_id, &decision).await.expect(200);
+    operator
+        .post(
+            &format!("/v1/deliveries/{issue_id}/resolve"),
+            issue_id,
+            &decision,
+        )
+        .await
+        .expect(200);
 }
 
 on_both_databases! {

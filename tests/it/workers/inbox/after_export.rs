@@ -32,33 +32,63 @@ pub(super) async fn settle(world: &World) {
 
 /// Has the shop notified by webhook.
 fn notified(world: &World) -> FakeErp {
-    let (shop, destination) = (FakeErp::start(), Destination::shop(CHANNEL).expect("a channel"));
+    let (shop, destination) = (
+        FakeErp::start(),
+        Destination::shop(CHANNEL).expect("a channel"),
+    );
     let options = r#"{"unknownOutcome":"resend"}"#.to_owned();
-    set(world, &Connection { options, ..remote(TENANT, destination, "webhook", &shop.url()) });
+    set(
+        world,
+        &Connection {
+            options,
+            ..remote(TENANT, destination, "webhook", &shop.url())
+        },
+    );
     shop
 }
 
 pub(super) fn received(receiver: &FakeErp) -> Vec<Value> {
-    receiver.requests("POST").iter().map(|post| serde_json::from_str(&post.body).expect("JSON")).collect()
+    receiver
+        .requests("POST")
+        .iter()
+        .map(|post| serde_json::from_str(&post.body).expect("JSON"))
+        .collect()
 }
 
 pub(super) fn types(receiver: &FakeErp) -> Vec<Value> {
-    received(receiver).iter().map(|event| event["type"].clone()).collect()
+    received(receiver)
+        .iter()
+        .map(|event| event["type"].clone())
+        .collect()
 }
 
 pub(super) fn column(world: &World, name: &str, rest: &str) -> Vec<String> {
     let rows = world.rows(&format!("SELECT {name} FROM {rest}"));
-    rows.iter().map(|row| row[name].as_str().expect("text").to_owned()).collect()
+    rows.iter()
+        .map(|row| row[name].as_str().expect("text").to_owned())
+        .collect()
 }
 
 pub(super) fn delivered(world: &World) -> Vec<String> {
-    column(world, "kind", "outbox WHERE state = 'delivered' ORDER BY created_at, position")
+    column(
+        world,
+        "kind",
+        "outbox WHERE state = 'delivered' ORDER BY created_at, position",
+    )
 }
 
 /// An operator, and the id of the only order.
 pub(super) fn operator(world: &World) -> (Caller, String) {
-    let scopes = ["orders:write", "orders:read", "shipments:write", "operations:manage"];
-    (world.caller(TENANT, "desk", &scopes), column(world, "order_id", "orders").remove(0))
+    let scopes = [
+        "orders:write",
+        "orders:read",
+        "shipments:write",
+        "operations:manage",
+    ];
+    (
+        world.caller(TENANT, "desk", &scopes),
+        column(world, "order_id", "orders").remove(0),
+    )
 }
 
 pub(super) fn with_refund(mut order: Value, amount: &str) -> Value {

@@ -10,8 +10,8 @@ use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{World, on_either_database};
 
 const CAPTURES: [&str; 21] = [
-    "01a", "01b", "02", "04a", "04b", "05a", "05b", "05c", "05d", "05e", "05f", "07", "08", "10", "12a", "12c", "20",
-    "21", "22", "23a", "24",
+    "01a", "01b", "02", "04a", "04b", "05a", "05b", "05c", "05d", "05e", "05f", "07", "08", "10",
+    "12a", "12c", "20", "21", "22", "23a", "24",
 ];
 
 /// How often everything is sent anew, in another order.

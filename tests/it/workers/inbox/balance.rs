@@ -5,7 +5,9 @@ use order_service::order::ledger;
 use order_service::store::order;
 use serde_json::{Value, json};
 
-use super::after_export::{column, delivered, operator, received, save, settle, types, with_refund};
+use super::after_export::{
+    column, delivered, operator, received, save, settle, types, with_refund,
+};
 use super::out_of_order::{at, ship};
 use super::poll::{self, Api, KEY};
 use super::{codes, has_only, orders, text};
@@ -34,7 +36,11 @@ fn mugs(hour: u8, status: &str, quantity: u32) -> Value {
 
 /// Two mugs are reduced to one. The difference equals the new total, so the shop says `refunded`.
 fn halved_and_refunded() -> [Value; 3] {
-    [mugs(8, "processing", 2), mugs(9, "processing", 1), with_refund(mugs(10, "refunded", 1), "10.00")]
+    [
+        mugs(8, "processing", 2),
+        mugs(9, "processing", 1),
+        with_refund(mugs(10, "refunded", 1), "10.00"),
+    ]
 }
 
 fn webhook_erp(world: &World) -> FakeErp {
@@ -55,15 +61,31 @@ fn assert_settled(world: &World, net_sale: u32, mugs_to_ship: u32) {
     assert_eq!(ledger.stop(), None);
     assert_eq!(ledger.balance().net_sale(), Some(net_sale.into()));
     assert_eq!(ledger.balance().owed(), Some(0.into()));
-    assert_eq!(ledger.goods_of(&ledger.order.items[0]).open(), mugs_to_ship.into());
+    assert_eq!(
+        ledger.goods_of(&ledger.order.items[0]).open(),
+        mugs_to_ship.into()
+    );
     assert_eq!(codes(world), NO_ISSUES);
 }
 
 /// An operator closes the order's issues.
 async fn close(world: &World) {
-    let issue_id = column(world, "issue_id", "issues WHERE state = 'open' ORDER BY created_at DESC").remove(0);
+    let issue_id = column(
+        world,
+        "issue_id",
+        "issues WHERE state = 'open' ORDER BY created_at DESC",
+    )
+    .remove(0);
     let decision = json!({"outcome": "done", "reason": "a test"});
-    operator(world).0.post(&format!("/v1/deliveries/{issue_id}/resolve"), &issue_id, &decision).await.expect(200);
+    operator(world)
+        .0
+        .post(
+            &format!("/v1/deliveries/{issue_id}/resolve"),
+            &issue_id,
+            &decision,
+        )
+        .await
+        .expect(200);
     settle(world).await;
 }
 
@@ -74,7 +96,8 @@ async fn deleted_refund_is_never_booked(world: &World, response: Step) {
     let erp = webhook_erp(world);
     save(world, &shop, &mugs(8, "processing", 2)).await;
     api.with(|api| api.refunds = vec![json!({"id": 90, "amount": "5.00"})]);
-    shop.send_order(&with_refund(mugs(9, "processing", 2), "5.00")).await;
+    shop.send_order(&with_refund(mugs(9, "processing", 2), "5.00"))
+        .await;
     work(world, &inbox(world, &[KEY])).await;
     erp.script(&[response]);
     assert_eq!(ManualRelay::new(world, &[]).step().await, 1);
@@ -82,7 +105,14 @@ async fn deleted_refund_is_never_booked(world: &World, response: Step) {
 
     api.with(|api| api.refunds.clear());
     save(world, &shop, &mugs(10, "processing", 2)).await;
-    let retry = operator(world).0.post(&format!("/v1/operations/{operation_id}/retry"), "retry", &json!({})).await;
+    let retry = operator(world)
+        .0
+        .post(
+            &format!("/v1/operations/{operation_id}/retry"),
+            "retry",
+            &json!({}),
+        )
+        .await;
     assert_eq!(retry.expect(409).error(), "OperationNotUnresolved");
     settle(world).await;
     assert_eq!(erp.refunds().len(), 0);

@@ -25,17 +25,29 @@ impl Behaviour for Webhooks {
     }
 
     fn execute(&mut self, request: &Request) -> String {
-        let Some(rest) = request.path.strip_prefix("/wp-json/wc/v3/webhooks") else { return Self::not_found() };
+        let Some(rest) = request.path.strip_prefix("/wp-json/wc/v3/webhooks") else {
+            return Self::not_found();
+        };
         if request.method == "GET" {
             return http_response(200, "", &json!(self.0).to_string());
         }
-        let id = rest.strip_prefix('/').map_or(self.0.len(), |id| id.parse().expect("an id"));
+        let id = rest
+            .strip_prefix('/')
+            .map_or(self.0.len(), |id| id.parse().expect("an id"));
         if rest.is_empty() {
             self.0.push(json!({ "id": id }));
         }
-        let fields: serde_json::Map<String, Value> = serde_json::from_str(&request.body).expect("an object");
-        self.0[id].as_object_mut().expect("an object").extend(fields);
-        http_response(if rest.is_empty() { 201 } else { 200 }, "", &self.0[id].to_string())
+        let fields: serde_json::Map<String, Value> =
+            serde_json::from_str(&request.body).expect("an object");
+        self.0[id]
+            .as_object_mut()
+            .expect("an object")
+            .extend(fields);
+        http_response(
+            if rest.is_empty() { 201 } else { 200 },
+            "",
+            &self.0[id].to_string(),
+        )
     }
 
     fn rejection(_: &str) -> String {

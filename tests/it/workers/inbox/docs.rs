@@ -15,34 +15,57 @@ const DEMO: [(&str, &str); 2] = [("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")];
 #[test]
 fn documented_commands_import_an_order() {
     let fences = Regex::new("(?s)```sh\n(.*?)```").expect("the pattern is valid");
-    let blocks: Vec<&str> = fences.captures_iter(PAGE).map(|block| block.extract::<1>().1[0]).collect();
-    let [secret, connect, send, list] = blocks[..] else { panic!("a secret, a shop, a webhook and a query") };
+    let blocks: Vec<&str> = fences
+        .captures_iter(PAGE)
+        .map(|block| block.extract::<1>().1[0])
+        .collect();
+    let [secret, connect, send, list] = blocks[..] else {
+        panic!("a secret, a shop, a webhook and a query")
+    };
     let database = Database::empty(Dialect::Sqlite);
     let first_start = Process::serve(database.url(), &DEMO);
     let key = Regex::new("osk_[0-9a-f]{64}").expect("the pattern is valid");
-    let key = key.find(&first_start.log()).expect("the first start prints a key").as_str().to_owned();
+    let key = key
+        .find(&first_start.log())
+        .expect("the first start prints a key")
+        .as_str()
+        .to_owned();
     let address = first_start.address().to_string();
     assert!(first_start.terminate().0.success());
 
     let home = tempfile::tempdir().expect("a temporary directory");
     let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    std::os::unix::fs::symlink(repository.join("tests"), home.path().join("tests")).expect("a link can be made");
+    std::os::unix::fs::symlink(repository.join("tests"), home.path().join("tests"))
+        .expect("a link can be made");
     let run = |commands: &str| {
         let commands = commands.replace("cargo run -q --", env!("CARGO_BIN_EXE_order-service"));
         let mut shell = Command::new("sh");
-        shell.args(["-ec", &commands.replace("127.0.0.1:8080", &address)]).current_dir(home.path());
-        shell.env("DATABASE_URL", database.url()).env("ORDERS_BIND", &address).env("KEY", &key);
+        shell
+            .args(["-ec", &commands.replace("127.0.0.1:8080", &address)])
+            .current_dir(home.path());
+        shell
+            .env("DATABASE_URL", database.url())
+            .env("ORDERS_BIND", &address)
+            .env("KEY", &key);
         let output = shell.output().expect("every system has a shell");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "are curl and openssl installed?\n{commands}\n{said}");
+        assert!(
+            output.status.success(),
+            "are curl and openssl installed?\n{commands}\n{said}"
+        );
         String::from_utf8(output.stdout).expect("the answer is text")
     };
     run(secret);
     let env = std::fs::read_to_string(home.path().join(".env")).expect("the command has made it");
     let pair = env.trim().split_once('=').expect("it is a line of .env");
-    let _service = Process::serve(database.url(), &[&DEMO[..], &[pair, ("ORDERS_BIND", &address)]].concat());
+    let _service = Process::serve(
+        database.url(),
+        &[&DEMO[..], &[pair, ("ORDERS_BIND", &address)]].concat(),
+    );
     let answer = run(&[connect, send].concat());
     assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
-    until(Duration::from_mins(3), "the order is there", || run(list).contains(r#""externalOrderId":"15""#));
+    until(Duration::from_mins(3), "the order is there", || {
+        run(list).contains(r#""externalOrderId":"15""#)
+    });
     assert_eq!(database.count("orders"), 1);
 }

@@ -22,15 +22,17 @@ async fn with_failing_payments(world: &World) -> Woo {
     other["date_paid_gmt"] = "2026-12-17T07:00:00".into();
     shop.send_order(&other).await;
     work(world, &inbox(world, &[])).await;
-    world
-        .database()
-        .execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id) WHERE command = 'payments.create'");
+    world.database().execute(
+        "CREATE UNIQUE INDEX only_one ON operations (tenant_id) WHERE command = 'payments.create'",
+    );
     shop
 }
 
 /// Retries the failed events now.
 async fn try_again(world: &World) {
-    world.database().execute("UPDATE inbox_events SET due_at = received_at WHERE due_at IS NOT NULL");
+    world
+        .database()
+        .execute("UPDATE inbox_events SET due_at = received_at WHERE due_at IS NOT NULL");
     work(world, &inbox(world, &[])).await;
 }
 
@@ -55,18 +57,34 @@ async fn send_unpaid(world: &World, shop: &Woo) {
 }
 
 fn holds(world: &World, words: &str) -> bool {
-    world.count(&format!("orders WHERE external_order_id = '1001' AND document LIKE '%{words}%'")) == 1
+    world.count(&format!(
+        "orders WHERE external_order_id = '1001' AND document LIKE '%{words}%'"
+    )) == 1
 }
 
 /// An operator replaces order 1001.
 pub(super) async fn correct(world: &World) {
     let staff = shop_with(world, &FakeErp::start(), "hold");
     let mut corrected = smallest();
-    (corrected["channel"], corrected["externalOrderId"], corrected["note"]) =
-        (CHANNEL.into(), "1001".into(), "Corrected".into());
-    let order_id = world.rows("SELECT order_id FROM orders WHERE external_order_id = '1001'")[0]["order_id"].take();
-    let put = staff.request(Method::PUT, &format!("/v1/orders/{}", order_id.as_str().expect("an id")));
-    send(put.header("If-Match", "*").header("Idempotency-Key", "fix").json(&corrected)).await.expect(200);
+    (
+        corrected["channel"],
+        corrected["externalOrderId"],
+        corrected["note"],
+    ) = (CHANNEL.into(), "1001".into(), "Corrected".into());
+    let order_id =
+        world.rows("SELECT order_id FROM orders WHERE external_order_id = '1001'")[0]["order_id"]
+            .take();
+    let put = staff.request(
+        Method::PUT,
+        &format!("/v1/orders/{}", order_id.as_str().expect("an id")),
+    );
+    send(
+        put.header("If-Match", "*")
+            .header("Idempotency-Key", "fix")
+            .json(&corrected),
+    )
+    .await
+    .expect(200);
 }
 
 on_either_database! {

@@ -22,20 +22,35 @@ const COMMANDS: &str = "SELECT command, idempotency_key, reply_status, \
 
 /// Sends the captures that a section of the file names, and compares what each leads to.
 async fn replay(world: &World, title: &str) {
-    let expected = GOLDEN.split("# ").find_map(|section| section.strip_prefix(title)?.strip_prefix('\n'));
+    let expected = GOLDEN
+        .split("# ")
+        .find_map(|section| section.strip_prefix(title)?.strip_prefix('\n'));
     let expected = expected.expect("the file has this section");
     let (shop, inbox) = (Woo::connect(world), inbox(world, &[]));
     let order_id = Regex::new("ord_[0-9a-f]+").expect("the pattern is valid");
     let (mut actual, mut seen) = (String::new(), HashSet::new());
     for name in expected.lines().filter(|line| !line.starts_with(' ')) {
         let capture = Capture::read(name);
-        shop.try_send(&Capture::signed_bytes(capture.topic(), capture.body.clone())).await.expect(200);
+        shop.try_send(&Capture::signed_bytes(
+            capture.topic(),
+            capture.body.clone(),
+        ))
+        .await
+        .expect(200);
         work(world, &inbox).await;
         writeln!(actual, "{name}").expect("a string grows");
-        for row in world.rows(COMMANDS).iter().filter(|row| seen.insert(row["idempotency_key"].to_string())) {
+        for row in world
+            .rows(COMMANDS)
+            .iter()
+            .filter(|row| seen.insert(row["idempotency_key"].to_string()))
+        {
             let [command, key, body] =
                 ["command", "idempotency_key", "body"].map(|name| row[name].as_str().unwrap_or(""));
-            let line = format!("  {command} {key} {} {}", row["reply_status"], order_id.replace_all(body, "ord_…"));
+            let line = format!(
+                "  {command} {key} {} {}",
+                row["reply_status"],
+                order_id.replace_all(body, "ord_…")
+            );
             writeln!(actual, "{}", line.trim_end()).expect("a string grows");
         }
     }

@@ -18,7 +18,11 @@ fn blank(whole: &Value) -> Value {
     let mut order = whole.clone();
     (order["order_key"], order["billing"]) = ("".into(), json!({"last_name": "", "email": ""}));
     (order["date_paid_gmt"], order["date_completed_gmt"]) = (Value::Null, Value::Null);
-    order["refunds"].as_array_mut().into_iter().flatten().for_each(|refund| refund["total"] = "-0.00".into());
+    order["refunds"]
+        .as_array_mut()
+        .into_iter()
+        .flatten()
+        .for_each(|refund| refund["total"] = "-0.00".into());
     order
 }
 
@@ -27,16 +31,27 @@ async fn a_refund_waits(world: &World, spoil: fn(&mut Value)) {
     let api = Scripted::<Api>::start();
     let (shop, inbox) = (connect(world, &api), inbox(world, &[SECRET, KEY]));
     let mut refunded = at(8, "processing", true);
-    refunded["refunds"] = json!([{"id": 9, "total": "-5", "date_created_gmt": "2026-12-17T08:00:00"}]);
-    api.with(|api| (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()]));
+    refunded["refunds"] =
+        json!([{"id": 9, "total": "-5", "date_created_gmt": "2026-12-17T08:00:00"}]);
+    api.with(|api| {
+        (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()])
+    });
     spoil(&mut refunded);
     for order in [at(7, "processing", true), refunded] {
         shop.send_order(&order).await;
         work(world, &inbox).await;
     }
-    assert!(world.count("refunds") == 0 && has(world, "refund_awaiting_details"), "{:?}", codes(world));
+    assert!(
+        world.count("refunds") == 0 && has(world, "refund_awaiting_details"),
+        "{:?}",
+        codes(world)
+    );
     poll(world).await;
-    assert!(world.count("refunds") == 1 && !has(world, "refund_awaiting_details"), "{:?}", codes(world));
+    assert!(
+        world.count("refunds") == 1 && !has(world, "refund_awaiting_details"),
+        "{:?}",
+        codes(world)
+    );
 }
 
 on_either_database! {

@@ -14,8 +14,13 @@ const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 /// The order of a capture, with these fields in the place of its own.
 pub(super) fn order(name: &str, fields: Value) -> Value {
     let mut order = Capture::read(name).json();
-    let Value::Object(fields) = fields else { panic!("fields are an object") };
-    order.as_object_mut().expect("an order is an object").extend(fields);
+    let Value::Object(fields) = fields else {
+        panic!("fields are an object")
+    };
+    order
+        .as_object_mut()
+        .expect("an order is an object")
+        .extend(fields);
     order
 }
 

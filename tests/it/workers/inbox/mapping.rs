@@ -10,8 +10,16 @@ use support::world::{World, on_either_database};
 async fn only_order(world: &World) -> Value {
     work(world, &inbox(world, &[])).await;
     assert_eq!(codes(world), Vec::<String>::new());
-    let order_id = world.rows("SELECT order_id FROM orders")[0]["order_id"].as_str().expect("an id is text").to_owned();
-    let mut order = world.shop().get(&format!("/v1/orders/{order_id}")).await.expect(200).json();
+    let order_id = world.rows("SELECT order_id FROM orders")[0]["order_id"]
+        .as_str()
+        .expect("an id is text")
+        .to_owned();
+    let mut order = world
+        .shop()
+        .get(&format!("/v1/orders/{order_id}"))
+        .await
+        .expect(200)
+        .json();
     let ours = [
         "orderId",
         "operationId",
@@ -26,7 +34,10 @@ async fn only_order(world: &World) -> Value {
         "fulfilment",
         "shipments",
     ];
-    order.as_object_mut().expect("an order is an object").retain(|name, _| !ours.contains(&name.as_str()));
+    order
+        .as_object_mut()
+        .expect("an order is an object")
+        .retain(|name, _| !ours.contains(&name.as_str()));
     order
 }
 

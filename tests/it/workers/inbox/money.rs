@@ -27,7 +27,9 @@ fn order(id: usize, changes: Value, line: Value) -> Value {
 }
 
 fn replace(of: &mut Value, fields: Value) {
-    let Value::Object(fields) = fields else { panic!("fields are an object") };
+    let Value::Object(fields) = fields else {
+        panic!("fields are an object")
+    };
     of.as_object_mut().expect("it is an object").extend(fields);
 }
 
@@ -35,10 +37,23 @@ fn replace(of: &mut Value, fields: Value) {
 fn summary(order: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or("?").to_owned();
     let line = |line: &Value| {
-        let rate = line["taxes"].get(0).map(|tax| format!(" +{}%", text(&tax["rate"]))).unwrap_or_default();
-        format!("{} {} {}{rate}", text(&line["qty"]), text(&line["kind"]), text(&line["total"]))
+        let rate = line["taxes"]
+            .get(0)
+            .map(|tax| format!(" +{}%", text(&tax["rate"])))
+            .unwrap_or_default();
+        format!(
+            "{} {} {}{rate}",
+            text(&line["qty"]),
+            text(&line["kind"]),
+            text(&line["total"])
+        )
     };
-    let lines: Vec<String> = order["items"].as_array().expect("lines").iter().map(line).collect();
+    let lines: Vec<String> = order["items"]
+        .as_array()
+        .expect("lines")
+        .iter()
+        .map(line)
+        .collect();
     format!("{} = {}", lines.join(", "), text(&order["totals"]["gross"]))
 }
 
@@ -53,9 +68,21 @@ async fn taken(world: &World, sent: &[Value]) -> Vec<Value> {
     assert_eq!(codes(world), Vec::<String>::new());
     let (client, mut taken) = (world.shop(), Vec::new());
     for order in sent {
-        let rows = world.rows(&format!("SELECT order_id FROM orders WHERE external_order_id = '{}'", order["id"]));
-        let order_id = rows[0]["order_id"].as_str().expect("an id is text").to_owned();
-        taken.push(client.get(&format!("/v1/orders/{order_id}")).await.expect(200).json());
+        let rows = world.rows(&format!(
+            "SELECT order_id FROM orders WHERE external_order_id = '{}'",
+            order["id"]
+        ));
+        let order_id = rows[0]["order_id"]
+            .as_str()
+            .expect("an id is text")
+            .to_owned();
+        taken.push(
+            client
+                .get(&format!("/v1/orders/{order_id}"))
+                .await
+                .expect(200)
+                .json(),
+        );
     }
     taken
 }

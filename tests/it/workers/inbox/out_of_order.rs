@@ -17,19 +17,29 @@ use support::world::{TENANT, World, on_either_database};
 /// Order 1001 as it is at this hour.
 pub(super) fn at(hour: u8, status: &str, is_paid: bool) -> Value {
     let mut order = order(1, &format!("2026-12-17T{hour:02}:00:00"));
-    (order["status"], order["date_paid_gmt"]) = (status.into(), is_paid.then_some("2026-12-17T07:30:00").into());
+    (order["status"], order["date_paid_gmt"]) = (
+        status.into(),
+        is_paid.then_some("2026-12-17T07:30:00").into(),
+    );
     order
 }
 
 pub(super) async fn delete(shop: &Woo) {
-    shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
+    shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001})))
+        .await
+        .expect(200);
 }
 
 /// Order 1001 leaves, at nine by the clock of the ERP.
 pub(super) async fn ship(world: &World) {
-    let order_id = &world.rows("SELECT order_id FROM orders WHERE external_order_id = '1001'")[0]["order_id"];
+    let order_id =
+        &world.rows("SELECT order_id FROM orders WHERE external_order_id = '1001'")[0]["order_id"];
     let parcel = json!({"orderId": order_id, "externalShipmentId": "1", "shippedAt": "2026-12-17T09:00:00Z"});
-    world.caller(TENANT, "warehouse", &["shipments:write"]).post("/v1/shipments", "parcel", &parcel).await.expect(201);
+    world
+        .caller(TENANT, "warehouse", &["shipments:write"])
+        .post("/v1/shipments", "parcel", &parcel)
+        .await
+        .expect(201);
 }
 
 on_either_database! {

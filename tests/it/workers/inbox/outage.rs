@@ -29,7 +29,9 @@ async fn shop_with_a_lost_order(world: &World) -> Scripted<Api> {
 /// The first call waits until the shop has a request. The second lets it respond.
 pub(super) async fn meet(gate: &Arc<Barrier>) {
     let gate = Arc::clone(gate);
-    tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
+    tokio::task::spawn_blocking(move || gate.wait())
+        .await
+        .expect("the shop was asked");
 }
 
 on_either_database! {

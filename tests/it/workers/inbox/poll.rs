@@ -44,12 +44,21 @@ pub(super) struct Api {
 
 impl Behaviour for Api {
     fn name(request: &Request) -> String {
-        request.path.split('?').next().unwrap_or_default().to_owned()
+        request
+            .path
+            .split('?')
+            .next()
+            .unwrap_or_default()
+            .to_owned()
     }
 
     fn execute(&mut self, request: &Request) -> String {
         let is_asked_by_header = request.header("authorization") == "Basic Y2tfMTpjc18y";
-        if !is_asked_by_header && !request.path.ends_with("&consumer_key=ck_1&consumer_secret=cs_2") {
+        if !is_asked_by_header
+            && !request
+                .path
+                .ends_with("&consumer_key=ck_1&consumer_secret=cs_2")
+        {
             return Self::rejection("");
         }
         if let Some(gate) = self.gate.take_if(|_| request.path.contains(self.gate_at)) {
@@ -58,20 +67,41 @@ impl Behaviour for Api {
         }
         let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
         if path.ends_with("/notes") {
-            return http_response(200, "", &json!([{"date_created_gmt": self.noted}]).to_string());
+            return http_response(
+                200,
+                "",
+                &json!([{"date_created_gmt": self.noted}]).to_string(),
+            );
         }
         if path.ends_with("/refunds") {
             return http_response(200, "", &json!(self.refunds).to_string());
         }
         if query.starts_with("per_page=1&") {
-            return http_response(200, "", if self.is_ill { "[]" } else { r#"[{"id":1,"status":"completed"}]"# });
+            return http_response(
+                200,
+                "",
+                if self.is_ill {
+                    "[]"
+                } else {
+                    r#"[{"id":1,"status":"completed"}]"#
+                },
+            );
         }
-        if let Some(after) = query.split('&').find_map(|part| part.strip_prefix("after=")) {
-            let found = self.orders.iter().filter(|order| order["date_created_gmt"].as_str() > Some(after));
+        if let Some(after) = query
+            .split('&')
+            .find_map(|part| part.strip_prefix("after="))
+        {
+            let found = self
+                .orders
+                .iter()
+                .filter(|order| order["date_created_gmt"].as_str() > Some(after));
             return http_response(200, "", &found.cloned().collect::<Value>().to_string());
         }
         if let Some(id) = path.strip_prefix("/wp-json/wc/v3/orders/") {
-            let found = self.orders.iter().find(|order| order["id"].as_u64() == id.parse().ok());
+            let found = self
+                .orders
+                .iter()
+                .find(|order| order["id"].as_u64() == id.parse().ok());
             let gone = if id == self.unrouted {
                 "404 page not found"
             } else {
@@ -82,15 +112,22 @@ impl Behaviour for Api {
                 |order| http_response(200, "", &format!("{}{order}", self.warning)),
             );
         }
-        if let Some(ids) = query.split('&').find_map(|part| part.strip_prefix("include=")) {
+        if let Some(ids) = query
+            .split('&')
+            .find_map(|part| part.strip_prefix("include="))
+        {
             let is_meant = |order: &&Value| {
-                ids.split(',').any(|id| order["id"].as_u64() == id.parse().ok()) && order["status"] != "trash"
+                ids.split(',')
+                    .any(|id| order["id"].as_u64() == id.parse().ok())
+                    && order["status"] != "trash"
             };
             let found: Vec<&Value> = self.orders.iter().filter(is_meant).collect();
             return http_response(200, self.headers, &json!(found).to_string());
         }
         let found = if request.path.contains("/webhooks") {
-            vec![json!({"topic": "order.created", "status": self.hook_status, "delivery_url": self.hook})]
+            vec![
+                json!({"topic": "order.created", "status": self.hook_status, "delivery_url": self.hook}),
+            ]
         } else if path == "/wp-json/" {
             return http_response(200, "", r#"{"timezone_string":"Europe/Bratislava"}"#);
         } else {
@@ -111,24 +148,42 @@ impl Behaviour for Api {
 impl Api {
     fn changed(&mut self, path: &str) -> Vec<Value> {
         let url = url::Url::parse(&format!("http://shop{path}")).expect("it is a path");
-        let asked =
-            |name: &str| url.query_pairs().find(|(known, _)| known == name).expect("it is asked for").1.into_owned();
+        let asked = |name: &str| {
+            url.query_pairs()
+                .find(|(known, _)| known == name)
+                .expect("it is asked for")
+                .1
+                .into_owned()
+        };
         assert_eq!(
             (asked("orderby"), asked("order"), asked("dates_are_gmt")),
-            ("modified".into(), if path.contains("status=trash") { "desc" } else { "asc" }.into(), "true".into())
+            (
+                "modified".into(),
+                if path.contains("status=trash") {
+                    "desc"
+                } else {
+                    "asc"
+                }
+                .into(),
+                "true".into()
+            )
         );
         let number = |name: &str| asked(name).parse::<usize>().expect("it is a number");
         let (since, size, page) = (asked("modified_after"), number("per_page"), number("page"));
         let since = since.replace("2026-03-29T02", "2026-03-29T03"); // Its clock skips this hour.
-        let modified = |order: &Value| order["date_modified_gmt"].as_str().expect("it has a date").to_owned();
+        let modified = |order: &Value| {
+            order["date_modified_gmt"]
+                .as_str()
+                .expect("it has a date")
+                .to_owned()
+        };
         self.orders.sort_by_key(modified);
         if self.repeats {
             return self.orders.iter().take(size).cloned().collect();
         }
-        let found = self
-            .orders
-            .iter()
-            .filter(|order| modified(order) > since && (order["status"] == "trash") == path.contains("status=trash"));
+        let found = self.orders.iter().filter(|order| {
+            modified(order) > since && (order["status"] == "trash") == path.contains("status=trash")
+        });
         found.skip(size * (page - 1)).take(size).cloned().collect()
     }
 }
@@ -137,8 +192,12 @@ impl Api {
 pub(super) fn connect(world: &World, api: &Scripted<Api>) -> Woo {
     let url = format!("http://{}", api.address());
     let shop = Woo::with_api(world, &url, KEY.0);
-    api.with(|api| (api.hook, api.hook_status) = (format!("https://orders.example{}", shop.path), "active"));
-    world.database().execute("UPDATE shops SET seen_until = '2026-12-17 06:00:00'");
+    api.with(|api| {
+        (api.hook, api.hook_status) = (format!("https://orders.example{}", shop.path), "active")
+    });
+    world
+        .database()
+        .execute("UPDATE shops SET seen_until = '2026-12-17 06:00:00'");
     shop
 }
 
@@ -152,15 +211,19 @@ pub(super) fn order(number: usize, modified: &str) -> Value {
 
 /// Polls the shop now, and processes what it returns.
 pub(super) async fn poll(world: &World) {
-    world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
+    world
+        .database()
+        .execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
     let inbox = inbox(world, &[SECRET, KEY]);
     inbox.poll_once().await.expect("the database works");
     work(world, &inbox).await;
 }
 
 pub(super) fn is_polled_soon(world: &World) -> bool {
-    world.count(&format!("shops WHERE next_look_at < {}", crate::workers::retention::clock_plus(world.database(), 120)))
-        == 1
+    world.count(&format!(
+        "shops WHERE next_look_at < {}",
+        crate::workers::retention::clock_plus(world.database(), 120)
+    )) == 1
 }
 
 on_either_database! {

@@ -43,7 +43,10 @@ fn text(value: &Value) -> &str {
 
 fn assert_open_issues(database: &Database, expected: &[(&str, &str)]) {
     let rows = database.rows("SELECT external_order_id, code FROM issues WHERE state = 'open'");
-    let mut open: Vec<_> = rows.iter().map(|row| (text(&row["external_order_id"]), text(&row["code"]))).collect();
+    let mut open: Vec<_> = rows
+        .iter()
+        .map(|row| (text(&row["external_order_id"]), text(&row["code"])))
+        .collect();
     open.sort_unstable();
     assert_eq!(open, expected, "{:?}", database.dialect());
 }
@@ -64,7 +67,10 @@ fn effects(database: &Database) -> Vec<Value> {
 fn effects_since(database: &Database, before: &[Value]) -> Vec<String> {
     let after = effects(database);
     for old in before {
-        assert!(after.iter().any(|row| row["effect"] == old["effect"]), "{old}");
+        assert!(
+            after.iter().any(|row| row["effect"] == old["effect"]),
+            "{old}"
+        );
     }
     let new = after.iter().filter(|row| !before.contains(row));
     let mut new: Vec<String> = new.map(|row| text(&row["effect"]).to_owned()).collect();
@@ -75,17 +81,33 @@ fn effects_since(database: &Database, before: &[Value]) -> Vec<String> {
 /// The recorded webhooks: path, topic and order.
 fn webhooks(recording: &Value) -> Vec<(&str, &str, Value)> {
     let webhook = |recorded: &Value| {
-        let mut order =
-            if recorded["capture"].is_null() { json!({}) } else { Capture::read(text(&recorded["capture"])).json() };
-        order.as_object_mut().expect("an object").extend(recorded["changes"].as_object().expect("an object").clone());
+        let mut order = if recorded["capture"].is_null() {
+            json!({})
+        } else {
+            Capture::read(text(&recorded["capture"])).json()
+        };
+        order
+            .as_object_mut()
+            .expect("an object")
+            .extend(recorded["changes"].as_object().expect("an object").clone());
         order
     };
     let recorded = recording["webhooks"].as_array().expect("a list").iter();
-    recorded.map(|recorded| (text(&recorded["path"]), text(&recorded["topic"]), webhook(recorded))).collect()
+    recorded
+        .map(|recorded| {
+            (
+                text(&recorded["path"]),
+                text(&recorded["topic"]),
+                webhook(recorded),
+            )
+        })
+        .collect()
 }
 
 async fn resend(service: &Process, (path, topic, order): &(&str, &str, Value)) {
-    send(Capture::signed(topic, order).request(&Caller::new(service.address(), None), path)).await.expect(200);
+    send(Capture::signed(topic, order).request(&Caller::new(service.address(), None), path))
+        .await
+        .expect(200);
 }
 
 #[tokio::test]
@@ -94,18 +116,32 @@ async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
         let (database, recording) = upgraded(dialect);
         assert_open_issues(&database, &OPEN);
         let service = Process::serve(database.url(), &[("ORDERS_RELAY", "off")]);
-        let operator = Caller::new(service.address(), Some(text(&recording["apiKeys"]["acme"]).to_owned()));
+        let operator = Caller::new(
+            service.address(),
+            Some(text(&recording["apiKeys"]["acme"]).to_owned()),
+        );
         let page = operator.get("/v1/stuck?limit=100").await.expect(200).json();
         let by_order = |page: &Value| -> BTreeMap<String, Value> {
             let entries = page["deliveries"].as_array().expect("a list").iter();
-            entries.map(|entry| (text(&entry["externalOrderId"]).to_owned(), entry.clone())).collect()
+            entries
+                .map(|entry| (text(&entry["externalOrderId"]).to_owned(), entry.clone()))
+                .collect()
         };
         let (mut after, mut before) = (by_order(&page), by_order(&recording["stuck"]["acme"]));
         for (order, entry) in &mut after {
-            let code = entry.as_object_mut().expect("an object").remove("code").expect("each entry has a code");
-            assert!(OPEN.contains(&(order.as_str(), text(&code))), "{order}: {code}");
+            let code = entry
+                .as_object_mut()
+                .expect("an object")
+                .remove("code")
+                .expect("each entry has a code");
+            assert!(
+                OPEN.contains(&(order.as_str(), text(&code))),
+                "{order}: {code}"
+            );
         }
-        before.remove("104").expect("0.1 listed the payment of a rejected order");
+        before
+            .remove("104")
+            .expect("0.1 listed the payment of a rejected order");
         // This order's one row has become two issues, and the second represents it.
         let split = &mut before.get_mut("108").expect("the fixture has it")["deliveryId"];
         *split = format!("{}_payment", text(split)).into();
@@ -128,7 +164,11 @@ async fn webhooks_that_are_sent_again_have_no_second_effect() {
         let inbox = inbox_on(&database, &[]);
         let imported = database.count("orders");
         inbox.process_once().await.expect("the database works");
-        assert_eq!(database.count("orders"), imported + 1, "the pending webhook is processed");
+        assert_eq!(
+            database.count("orders"),
+            imported + 1,
+            "the pending webhook is processed"
+        );
 
         let before = effects(&database);
         let webhooks = webhooks(&recording);
@@ -138,10 +178,25 @@ async fn webhooks_that_are_sent_again_have_no_second_effect() {
             inbox.process_once().await.expect("the database works");
         }
         // Version 0.1 could not store the edit of order 30. The ERP gets no message about it.
-        assert_eq!(effects_since(&database, &before), ["30 confirmed"], "{dialect:?}");
+        assert_eq!(
+            effects_since(&database, &before),
+            ["30 confirmed"],
+            "{dialect:?}"
+        );
         // The API of one shop is down, so its stale webhooks are reported.
-        database.execute("DELETE FROM issues WHERE code = 'stale_snapshot' AND channel = 'woocommerce/cz'");
-        let open = OPEN.map(|(order, code)| (order, if order == "30" { "change_rejected" } else { code }));
+        database.execute(
+            "DELETE FROM issues WHERE code = 'stale_snapshot' AND channel = 'woocommerce/cz'",
+        );
+        let open = OPEN.map(|(order, code)| {
+            (
+                order,
+                if order == "30" {
+                    "change_rejected"
+                } else {
+                    code
+                },
+            )
+        });
         assert_open_issues(&database, &open);
     }
 }
@@ -152,18 +207,31 @@ async fn a_refund_that_an_operator_closed_is_never_sent() {
         let (database, recording) = upgraded(dialect);
         let (api, webhooks) = (Scripted::<Api>::start(), webhooks(&recording));
         let is_refunded = |(.., order): &&(&str, &str, Value)| {
-            (201..=203).contains(&order["id"].as_u64().unwrap_or_default()) && order["refunds"][0].is_object()
+            (201..=203).contains(&order["id"].as_u64().unwrap_or_default())
+                && order["refunds"][0].is_object()
         };
         let refunded: Vec<_> = webhooks.iter().filter(is_refunded).collect();
         api.with(|api| {
             api.orders = refunded.iter().map(|(.., order)| order.clone()).collect();
-            api.refunds = api.orders.iter().map(|order| order["refunds"][0].clone()).collect();
+            api.refunds = api
+                .orders
+                .iter()
+                .map(|order| order["refunds"][0].clone())
+                .collect();
         });
-        database.execute(&format!("UPDATE shops SET url = 'http://{}' WHERE url IS NOT NULL", api.address()));
+        database.execute(&format!(
+            "UPDATE shops SET url = 'http://{}' WHERE url IS NOT NULL",
+            api.address()
+        ));
         // The decision outlives everything that expires.
-        let (mut db, never) = (connect(&database), "2999-01-01T00:00:00".parse().expect("a date"));
+        let (mut db, never) = (
+            connect(&database),
+            "2999-01-01T00:00:00".parse().expect("a date"),
+        );
         while db
-            .transaction(LOCK_WAIT, |db| retention::purge(db, &"acme".into(), never, 100))
+            .transaction(LOCK_WAIT, |db| {
+                retention::purge(db, &"acme".into(), never, 100)
+            })
             .expect("the database works")
             > 0
         {}
@@ -172,14 +240,34 @@ async fn a_refund_that_an_operator_closed_is_never_sent() {
         for webhook in refunded {
             resend(&service, webhook).await;
         }
-        inbox_on(&database, &[SECRET, KEY]).process_once().await.expect("the database works");
+        inbox_on(&database, &[SECRET, KEY])
+            .process_once()
+            .await
+            .expect("the database works");
         let orders = database.rows(
             "SELECT external_order_id, paid_amount, refunded_amount FROM orders WHERE channel = 'woocommerce/cz' ORDER BY 1",
         );
-        let amounts = |row: &Value| json!([row["external_order_id"], row["paid_amount"], row["refunded_amount"]]);
-        let expected = json!([["201", "12.5", "0"], ["202", "12.5", "5"], ["203", "7.5", "5"]]);
-        assert_eq!(orders.iter().map(amounts).collect::<Value>(), expected, "{dialect:?}");
-        assert_eq!(database.count("issues WHERE channel = 'woocommerce/cz' AND state = 'open'"), 0);
+        let amounts = |row: &Value| {
+            json!([
+                row["external_order_id"],
+                row["paid_amount"],
+                row["refunded_amount"]
+            ])
+        };
+        let expected = json!([
+            ["201", "12.5", "0"],
+            ["202", "12.5", "5"],
+            ["203", "7.5", "5"]
+        ]);
+        assert_eq!(
+            orders.iter().map(amounts).collect::<Value>(),
+            expected,
+            "{dialect:?}"
+        );
+        assert_eq!(
+            database.count("issues WHERE channel = 'woocommerce/cz' AND state = 'open'"),
+            0
+        );
     }
 }
 
@@ -188,12 +276,16 @@ async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
     for dialect in DIALECTS {
         let (database, _) = upgraded(dialect);
         let mut db = connect(&database);
-        let revoked =
-            shop::find(&mut db, &"acme".into(), "woocommerce/hu").expect("the database works").expect("it exists");
+        let revoked = shop::find(&mut db, &"acme".into(), "woocommerce/hu")
+            .expect("the database works")
+            .expect("it exists");
         save_shop(&mut db, revoked).expect("it gets a new key");
-        inbox_on(&database, &[]).process_once().await.expect("the database works");
-        let counts =
-            ["orders", "issues"].map(|table| database.count(&format!("{table} WHERE external_order_id = '301'")));
+        inbox_on(&database, &[])
+            .process_once()
+            .await
+            .expect("the database works");
+        let counts = ["orders", "issues"]
+            .map(|table| database.count(&format!("{table} WHERE external_order_id = '301'")));
         assert_eq!(counts, [1, 0], "{dialect:?}");
     }
 }
@@ -203,27 +295,47 @@ async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
     for dialect in DIALECTS {
         let (database, recording) = v0_2::upgraded(dialect);
         let api = Scripted::<Api>::start();
-        database.execute(&format!("UPDATE shops SET url = 'http://{}'", api.address()));
+        database.execute(&format!(
+            "UPDATE shops SET url = 'http://{}'",
+            api.address()
+        ));
         let service = Process::serve(database.url(), &[SECRET]);
         let inbox = inbox_on(&database, &[KEY]);
-        let issues = || database.rows("SELECT external_order_id, code, state FROM issues ORDER BY 1, 2, 3");
+        let issues =
+            || database.rows("SELECT external_order_id, code, state FROM issues ORDER BY 1, 2, 3");
         let effects_before = effects(&database);
         let issues_before = issues();
 
         let webhooks = recording["webhooks"].as_array().expect("a list");
         for webhook in webhooks {
             let order = &webhook["order"];
-            let latest = webhooks.iter().rfind(|other| other["order"]["id"] == order["id"]).expect("at least this one");
+            let latest = webhooks
+                .iter()
+                .rfind(|other| other["order"]["id"] == order["id"])
+                .expect("at least this one");
             api.with(|api| {
                 api.orders = vec![latest["order"].clone()];
-                api.refunds.clone_from(latest["refunds"].as_array().expect("a list"));
+                api.refunds
+                    .clone_from(latest["refunds"].as_array().expect("a list"));
             });
-            resend(&service, &(text(&recording["webhookPath"]), "order.updated", order.clone())).await;
+            resend(
+                &service,
+                &(
+                    text(&recording["webhookPath"]),
+                    "order.updated",
+                    order.clone(),
+                ),
+            )
+            .await;
             inbox.process_once().await.expect("the database works");
         }
         assert_eq!(database.count("inbox_events WHERE due_at IS NOT NULL"), 0);
         // Version 0.2 ignored the hold of order 22.
-        assert_eq!(effects_since(&database, &effects_before), ["22 confirmed", "22 order.amended"], "{dialect:?}");
+        assert_eq!(
+            effects_since(&database, &effects_before),
+            ["22 confirmed", "22 order.amended"],
+            "{dialect:?}"
+        );
         let hold = "issues WHERE external_order_id = '22' AND code = 'goods_stopped'";
         assert_eq!(database.count(hold), 1);
         database.execute(&format!("DELETE FROM {hold}"));
@@ -243,22 +355,40 @@ async fn orders_of_version_0_2_keep_their_reading_until_the_shop_edits_them() {
         let issues_before = database.count("issues");
         let save = async |id: u32, edit: fn(&mut Value)| {
             let mut webhooks = recording["webhooks"].as_array().expect("a list").iter();
-            let mut order =
-                webhooks.rfind(|webhook| webhook["order"]["id"] == id).expect("it is recorded")["order"].clone();
+            let mut order = webhooks
+                .rfind(|webhook| webhook["order"]["id"] == id)
+                .expect("it is recorded")["order"]
+                .clone();
             order["date_modified_gmt"] = json!("2027-01-01T23:00:00");
             edit(&mut order);
-            resend(&service, &(text(&recording["webhookPath"]), "order.updated", order)).await;
+            resend(
+                &service,
+                &(text(&recording["webhookPath"]), "order.updated", order),
+            )
+            .await;
             inbox.process_once().await.expect("the database works");
         };
         for id in [24, 25, 26] {
             save(id, |_| ()).await;
         }
-        assert_eq!((effects_since(&database, &before), database.count("issues")), (vec![], issues_before));
+        assert_eq!(
+            (effects_since(&database, &before), database.count("issues")),
+            (vec![], issues_before)
+        );
 
         save(24, |order| order["customer_note"] = json!("Ring twice")).await;
-        assert_eq!(database.count("orders WHERE document LIKE '%Ring twice%'"), 1);
-        assert_eq!(database.count("order_lines WHERE document LIKE '%variantId%'"), 0);
+        assert_eq!(
+            database.count("orders WHERE document LIKE '%Ring twice%'"),
+            1
+        );
+        assert_eq!(
+            database.count("order_lines WHERE document LIKE '%variantId%'"),
+            0
+        );
         save(26, |order| order["meta_data"][3]["value"] = json!("743")).await;
-        assert_eq!(database.count("orders WHERE document LIKE '%Musterweg 743 a%Mitte%'"), 1);
+        assert_eq!(
+            database.count("orders WHERE document LIKE '%Musterweg 743 a%Mitte%'"),
+            1
+        );
     }
 }

@@ -8,8 +8,21 @@ use support::relay::{ManualRelay, create, operation, order, shop_with};
 use support::world::{World, on_either_database};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
-    let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200).json();
-    let text = |name: &str| answer[name].as_str().expect("every answer has it").to_owned();
+    let answer = shop
+        .post(
+            &format!("/v1/orders/{order_id}/cancel"),
+            "cancel",
+            &json!({}),
+        )
+        .await
+        .expect(200)
+        .json();
+    let text = |name: &str| {
+        answer[name]
+            .as_str()
+            .expect("every answer has it")
+            .to_owned()
+    };
     (text("status"), text("operationId"))
 }
 

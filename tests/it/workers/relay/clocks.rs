@@ -9,7 +9,9 @@ use order_service::workers::relay::lease::LeasePolicy;
 use serde_json::json;
 
 use support::erp::{FakeErp, Step};
-use support::relay::{ManualRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with};
+use support::relay::{
+    ManualRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with,
+};
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases};
 

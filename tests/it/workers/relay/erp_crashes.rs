@@ -9,12 +9,19 @@ use support::relay::{ManualRelay, create, make_due, remote, set};
 use support::scripted::Action;
 use support::world::{TENANT, World, on_either_database};
 
-const CRASH: Action = Action::RejectWith("Unknown error during import: <class 'IndexError'>: out of range");
+const CRASH: Action =
+    Action::RejectWith("Unknown error during import: <class 'IndexError'>: out of range");
 
 const LONG_PAUSES: (&str, &str) = ("ORDERS_RETRY_CAP", "15m");
 
 fn connect(world: &World, odoo: &FakeOdoo) {
-    set(world, &Connection { options: OPTIONS.to_owned(), ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) });
+    set(
+        world,
+        &Connection {
+            options: OPTIONS.to_owned(),
+            ..remote(TENANT, Destination::Erp, "odoo", &odoo.url())
+        },
+    );
 }
 
 fn shop_with(world: &World, odoo: &FakeOdoo) -> Caller {
@@ -25,22 +32,34 @@ fn shop_with(world: &World, odoo: &FakeOdoo) -> Caller {
 
 fn pause_for_long(world: &World) {
     let later = crate::workers::retention::clock_plus(world.database(), 600);
-    world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later} WHERE state = 'waiting'"));
+    world.database().execute(&format!(
+        "UPDATE outbox SET next_attempt_at = {later} WHERE state = 'waiting'"
+    ));
 }
 
 async fn pay(shop: &Caller, order_id: &str) {
-    let payment = json!({"orderId": order_id, "amount": "1.00", "currency": "EUR", "method": "card"});
+    let payment =
+        json!({"orderId": order_id, "amount": "1.00", "currency": "EUR", "method": "card"});
     shop.post("/v1/payments", "pay", &payment).await.expect(201);
 }
 
 async fn cancel(shop: &Caller, order_id: &str) {
-    shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
+    shop.post(
+        &format!("/v1/orders/{order_id}/cancel"),
+        "cancel",
+        &json!({}),
+    )
+    .await
+    .expect(200);
 }
 
 /// The cancel arrives while the payment still fails, and the payment arrives later without an
 /// operator.
 async fn cancel_beside_a_payment(world: &World, fault: Action) {
-    let (odoo, relay) = (FakeOdoo::start(), ManualRelay::new(world, &[LONG_PAUSES, ("ORDERS_ERP_SETTLE", "0s")]));
+    let (odoo, relay) = (
+        FakeOdoo::start(),
+        ManualRelay::new(world, &[LONG_PAUSES, ("ORDERS_ERP_SETTLE", "0s")]),
+    );
     let shop = shop_with(world, &odoo);
     let (order_id, _) = create(&shop, "one").await;
     relay.step().await;
@@ -50,10 +69,19 @@ async fn cancel_beside_a_payment(world: &World, fault: Action) {
     cancel(&shop, &order_id).await;
     relay.step().await;
     assert_eq!(odoo.with(|odoo| odoo.orders[0]["state"].clone()), "cancel");
-    assert_eq!(world.count("operations WHERE status = 'processing' AND command = 'payments.create'"), 1);
+    assert_eq!(
+        world.count("operations WHERE status = 'processing' AND command = 'payments.create'"),
+        1
+    );
 
     relay.drain(world).await;
-    assert_eq!((world.count("operations WHERE status = 'succeeded'"), odoo.with(|odoo| odoo.notes.len())), (3, 1));
+    assert_eq!(
+        (
+            world.count("operations WHERE status = 'succeeded'"),
+            odoo.with(|odoo| odoo.notes.len())
+        ),
+        (3, 1)
+    );
 }
 
 on_either_database! {

@@ -11,8 +11,8 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::Process;
 use support::relay::{
-    FAST, ManualRelay, SECRET, connect, connect_to, create, end_leases, end_settle_window, make_due, operation,
-    shop_with,
+    FAST, ManualRelay, SECRET, connect, connect_to, create, end_leases, end_settle_window,
+    make_due, operation, shop_with,
 };
 use support::transaction::OpenTransaction;
 use support::wait::until;
@@ -27,7 +27,12 @@ fn start(world: &World, interval: &str) -> Process {
 }
 
 /// After the death of a relay: time passes, another one comes.
-async fn assert_next_relay_recovers(world: &World, erp: &FakeErp, shop: &Caller, operation_id: &str) {
+async fn assert_next_relay_recovers(
+    world: &World,
+    erp: &FakeErp,
+    shop: &Caller,
+    operation_id: &str,
+) {
     end_leases(world);
     let next = ManualRelay::new(world, &[]);
     next.step().await;
@@ -36,7 +41,10 @@ async fn assert_next_relay_recovers(world: &World, erp: &FakeErp, shop: &Caller,
     next.drain(world).await;
     assert_eq!(operation(shop, operation_id).await["status"], "succeeded");
     assert_eq!(erp.orders(), ["web/1"]);
-    assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "confirmed"})]);
+    assert_eq!(
+        world.rows("SELECT status FROM orders"),
+        [json!({"status": "confirmed"})]
+    );
 }
 
 on_both_databases! {

@@ -18,15 +18,19 @@ use support::erp::{FakeErp, Step};
 use support::orders::with;
 use support::proxy::{Mode, Proxy};
 use support::relay::{
-    ManualRelay, connect_sandbox, connect_to, create, end_leases, end_settle_window, lease_for_erp, make_due,
-    operation, outcomes, relay_config, shop_with, submit,
+    ManualRelay, connect_sandbox, connect_to, create, end_leases, end_settle_window, lease_for_erp,
+    make_due, operation, outcomes, relay_config, shop_with, submit,
 };
 use support::transaction::OpenTransaction;
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(3);
-const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
+const TERMS: LeasePolicy = LeasePolicy {
+    parallel: 4,
+    length: Duration::from_mins(1),
+    takes_over: true,
+};
 
 on_both_databases! {
     /// Stuck claims 13, and field case 67: the stale relay's write is rejected.

@@ -15,7 +15,9 @@ use crate::commands::model::{runner, with_fixture};
 use support::database::Database;
 use support::erp::{FakeErp, Step as Response};
 use support::http::{Caller, send};
-use support::relay::{ManualRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on};
+use support::relay::{
+    ManualRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on,
+};
 use support::world::{World, issue_api_key, on_either_database};
 
 /// Sequences of a full run, on each database.
@@ -61,7 +63,11 @@ fn any_step() -> impl Strategy<Value = Step> {
         Response::Page(403),
         Response::Busy("1"),
     ]);
-    let decision = prop::sample::select(vec![Decision::Retry, Decision::Delivered, Decision::Abandoned]);
+    let decision = prop::sample::select(vec![
+        Decision::Retry,
+        Decision::Delivered,
+        Decision::Abandoned,
+    ]);
     prop_oneof![
         4 => Just(Step::Create),
         2 => any::<usize>().prop_map(Step::Pay),
@@ -89,13 +95,30 @@ fn search(world: &World) {
         let searched = runner.run(&prop::collection::vec(any_step(), 1..=STEPS), |steps| {
             number.set(number.get() + 1);
             let tenant = format!("t{}", number.get());
-            let scopes = ["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage"];
+            let scopes = [
+                "orders:write",
+                "orders:read",
+                "payments:write",
+                "operations:read",
+                "operations:manage",
+            ];
             let key = issue_api_key(fixture.database, &tenant, "shop", &scopes);
             let shop = fixture.caller.with_api_key(Some(key));
             let (database, relay, untold) = (fixture.database, &fixture.relay, HashSet::new());
-            let mut scenario =
-                Scenario { database, relay, erps: &erps, shop, tenant, orders: 0, keys: 0, has_no_erp: false, untold };
-            runtime.block_on(scenario.play(&steps)).map_err(TestCaseError::fail)
+            let mut scenario = Scenario {
+                database,
+                relay,
+                erps: &erps,
+                shop,
+                tenant,
+                orders: 0,
+                keys: 0,
+                has_no_erp: false,
+                untold,
+            };
+            runtime
+                .block_on(scenario.play(&steps))
+                .map_err(TestCaseError::fail)
         });
         match searched {
             Ok(()) => {}
@@ -123,7 +146,9 @@ impl Scenario<'_> {
     async fn play(&mut self, steps: &[Step]) -> Result<(), String> {
         for step in steps {
             self.take(step).await;
-            self.look().await.map_err(|wrong| format!("after {step:?}: {wrong}"))?;
+            self.look()
+                .await
+                .map_err(|wrong| format!("after {step:?}: {wrong}"))?;
         }
         self.end_well().await
     }
@@ -143,13 +168,19 @@ impl Scenario<'_> {
             }
             Step::Cancel(order) => {
                 if let Some(order_id) = self.order_id(order) {
-                    self.command(Method::POST, &format!("/v1/orders/{order_id}/cancel"), &json!({})).await;
+                    self.command(
+                        Method::POST,
+                        &format!("/v1/orders/{order_id}/cancel"),
+                        &json!({}),
+                    )
+                    .await;
                 }
             }
             Step::Put(order, quantity) => {
                 if let Some(order_id) = self.order_id(order) {
                     let body = self.body(order % self.orders, quantity);
-                    self.command(Method::PUT, &format!("/v1/orders/{order_id}"), &body).await;
+                    self.command(Method::PUT, &format!("/v1/orders/{order_id}"), &body)
+                        .await;
                 }
             }
             Step::Connect(erp, means) => {
@@ -163,9 +194,12 @@ impl Scenario<'_> {
             Step::Next(answer) => self.erps.iter().for_each(|erp| erp.script(&[answer])),
             Step::Relay => self.deliver().await,
             Step::RestoreABackup => {
-                let mut db = Db::open(&support::settings::config(self.database.url(), &[]).database).expect("it opens");
+                let mut db =
+                    Db::open(&support::settings::config(self.database.url(), &[]).database)
+                        .expect("it opens");
                 let now = db.now().expect("the database has a clock");
-                restored::mark_outcomes_unknown(&mut db, &self.tenant.as_str().into(), now).expect("it is marked");
+                restored::mark_outcomes_unknown(&mut db, &self.tenant.as_str().into(), now)
+                    .expect("it is marked");
             }
             Step::Decide(entry, decision) => {
                 let stuck = self.stuck().await;
@@ -186,15 +220,23 @@ impl Scenario<'_> {
     /// The service may reject a command. It never fails.
     async fn command(&mut self, method: Method, path: &str, body: &Value) {
         self.keys += 1;
-        let request = self.shop.command(method, path, &format!("key-{}", self.keys), body);
-        let request = if path.starts_with("/v1/orders/ord_") { request.header("If-Match", "*") } else { request };
+        let request = self
+            .shop
+            .command(method, path, &format!("key-{}", self.keys), body);
+        let request = if path.starts_with("/v1/orders/ord_") {
+            request.header("If-Match", "*")
+        } else {
+            request
+        };
         let answer = send(request).await;
         assert!(answer.status.as_u16() < 500, "{path}: {}", answer.text());
     }
 
     fn order_id(&self, nth: usize) -> Option<String> {
         let name = format!("{}-{}", self.tenant, nth.checked_rem(self.orders)?);
-        let found = self.rows(&format!("SELECT order_id FROM orders WHERE external_order_id = '{name}'"));
+        let found = self.rows(&format!(
+            "SELECT order_id FROM orders WHERE external_order_id = '{name}'"
+        ));
         Some(found[0]["order_id"].as_str().expect("an id").to_owned())
     }
 
@@ -215,18 +257,36 @@ impl Scenario<'_> {
     }
 
     async fn stuck(&self) -> Vec<Value> {
-        let page = self.shop.get("/v1/stuck?limit=100").await.expect(200).json();
-        page["stuck"].as_array().expect("a page has entries").clone()
+        let page = self
+            .shop
+            .get("/v1/stuck?limit=100")
+            .await
+            .expect(200)
+            .json();
+        page["stuck"]
+            .as_array()
+            .expect("a page has entries")
+            .clone()
     }
 
     async fn decide(&mut self, stuck: &Value, decision: Decision) {
-        let path = format!("/v1/operations/{}", stuck["operationId"].as_str().expect("an id"));
+        let path = format!(
+            "/v1/operations/{}",
+            stuck["operationId"].as_str().expect("an id")
+        );
         let (what, body) = match decision {
             Decision::Retry => ("retry", json!({})),
-            Decision::Delivered => ("resolve", json!({"outcome": "delivered", "reason": "seen there"})),
-            Decision::Abandoned => ("resolve", json!({"outcome": "abandoned", "reason": "not wanted"})),
+            Decision::Delivered => (
+                "resolve",
+                json!({"outcome": "delivered", "reason": "seen there"}),
+            ),
+            Decision::Abandoned => (
+                "resolve",
+                json!({"outcome": "abandoned", "reason": "not wanted"}),
+            ),
         };
-        self.command(Method::POST, &format!("{path}/{what}"), &body).await;
+        self.command(Method::POST, &format!("{path}/{what}"), &body)
+            .await;
     }
 
     /// Whether somebody could miss an order now.
@@ -238,7 +298,9 @@ impl Scenario<'_> {
              (m.state IN ('waiting', 'leased') AND p.status <> 'processing' OR m.state = 'parked' AND p.status <> 'unresolved')"
         ));
         if !silent.is_empty() {
-            return Err(format!("operations that do not say what their message waits for: {silent:?}"));
+            return Err(format!(
+                "operations that do not say what their message waits for: {silent:?}"
+            ));
         }
         let listed = self.stuck().await;
         let seen = |name: &str, id: &Value| listed.iter().any(|stuck| stuck[name] == *id);
@@ -246,16 +308,24 @@ impl Scenario<'_> {
             "SELECT operation_id, order_id FROM operations WHERE tenant_id = '{tenant}' AND status = 'unresolved'"
         ));
         let waits_for_listed_rejection = |row: &Value| {
-            listed.iter().any(|stuck| stuck["code"] == "order_rejected" && stuck["orderId"] == row["order_id"])
+            listed.iter().any(|stuck| {
+                stuck["code"] == "order_rejected" && stuck["orderId"] == row["order_id"]
+            })
         };
-        let mut unlisted = unresolved.iter().filter(|row| !seen("operationId", &row["operation_id"]));
+        let mut unlisted = unresolved
+            .iter()
+            .filter(|row| !seen("operationId", &row["operation_id"]));
         if let Some(missed) = unlisted.find(|row| !waits_for_listed_rejection(row)) {
             return Err(format!("unresolved, and in no list: {missed}"));
         }
-        for order in self.rows(&format!("SELECT * FROM orders WHERE tenant_id = '{tenant}'")) {
+        for order in self.rows(&format!(
+            "SELECT * FROM orders WHERE tenant_id = '{tenant}'"
+        )) {
             let id = &order["order_id"];
             let is_well = match order["status"].as_str().expect("an order has a status") {
-                "accepted" => self.is_on_its_way(id) || seen("orderId", id) || self.has_nobody_to_tell(id),
+                "accepted" => {
+                    self.is_on_its_way(id) || seen("orderId", id) || self.has_nobody_to_tell(id)
+                }
                 "cancelling" => self.tells_of_the_cancel(id) || seen("orderId", id),
                 "confirmed" => self.has_arrived(&order) || self.was_decided(id),
                 "rejected" => !order["given_up_at"].is_null() || seen("orderId", id),
@@ -263,9 +333,13 @@ impl Scenario<'_> {
                 other => return Err(format!("nobody knows the status {other}")),
             };
             if !is_well {
-                let told =
-                    self.rows(&format!("SELECT kind, state, last_outcome FROM outbox WHERE order_id = {}", quoted(id)));
-                return Err(format!("it stays behind: {order}\nits messages: {told:?}\nthe list: {listed:?}"));
+                let told = self.rows(&format!(
+                    "SELECT kind, state, last_outcome FROM outbox WHERE order_id = {}",
+                    quoted(id)
+                ));
+                return Err(format!(
+                    "it stays behind: {order}\nits messages: {told:?}\nthe list: {listed:?}"
+                ));
             }
         }
         Ok(())
@@ -274,8 +348,10 @@ impl Scenario<'_> {
     /// Whether a relay will bring it to the ERP.
     fn is_on_its_way(&self, id: &Value) -> bool {
         let kinds = "kind IN ('order.created', 'order.replaced')";
-        let waiting =
-            format!("SELECT state FROM outbox WHERE order_id = {} AND {kinds} AND state = 'waiting'", quoted(id));
+        let waiting = format!(
+            "SELECT state FROM outbox WHERE order_id = {} AND {kinds} AND state = 'waiting'",
+            quoted(id)
+        );
         !self.rows(&waiting).is_empty()
     }
 
@@ -289,12 +365,20 @@ impl Scenario<'_> {
     }
 
     fn tells_of_the_cancel(&self, id: &Value) -> bool {
-        let cancel = format!("SELECT state FROM outbox WHERE order_id = {} AND kind = 'order.cancelled'", quoted(id));
-        self.rows(&cancel).iter().any(|message| message["state"] == "waiting")
+        let cancel = format!(
+            "SELECT state FROM outbox WHERE order_id = {} AND kind = 'order.cancelled'",
+            quoted(id)
+        );
+        self.rows(&cancel)
+            .iter()
+            .any(|message| message["state"] == "waiting")
     }
 
     fn has_arrived(&self, order: &Value) -> bool {
-        let name = format!("web/{}", order["external_order_id"].as_str().expect("it has one"));
+        let name = format!(
+            "web/{}",
+            order["external_order_id"].as_str().expect("it has one")
+        );
         self.erps.iter().any(|erp| erp.orders().contains(&name))
     }
 
@@ -313,18 +397,31 @@ impl Scenario<'_> {
         self.take(&Step::Connect(0, "lookup")).await;
         for decisions in 0..DECISIONS {
             self.deliver().await;
-            self.look().await.map_err(|wrong| format!("at the end: {wrong}"))?;
+            self.look()
+                .await
+                .map_err(|wrong| format!("at the end: {wrong}"))?;
             let stuck = self.stuck().await;
             for entry in &stuck {
                 // At first everything is tried again; a payment for an order that nobody wants is
                 // given up.
-                self.decide(entry, if decisions < DECISIONS / 2 { Decision::Retry } else { Decision::Abandoned }).await;
+                self.decide(
+                    entry,
+                    if decisions < DECISIONS / 2 {
+                        Decision::Retry
+                    } else {
+                        Decision::Abandoned
+                    },
+                )
+                .await;
             }
             if stuck.is_empty() {
-                let open =
-                    "SELECT kind, state FROM outbox WHERE state IN ('waiting', 'leased', 'parked') AND tenant_id =";
+                let open = "SELECT kind, state FROM outbox WHERE state IN ('waiting', 'leased', 'parked') AND tenant_id =";
                 let open = self.rows(&format!("{open} '{}'", self.tenant));
-                return if open.is_empty() { Ok(()) } else { Err(format!("nobody sees that it waits: {open:?}")) };
+                return if open.is_empty() {
+                    Ok(())
+                } else {
+                    Err(format!("nobody sees that it waits: {open:?}"))
+                };
             }
         }
         Err(format!("no decision helps: {:#?}", self.stuck().await))

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Request, Step};
 use support::relay::{
-    FAST, ManualRelay, SECRET, SHORT_ERP_TIMEOUT, create, end_settle_window, make_due, operation, order, outcomes,
-    shop_with,
+    FAST, ManualRelay, SECRET, SHORT_ERP_TIMEOUT, create, end_settle_window, make_due, operation,
+    order, outcomes, shop_with,
 };
 use support::settings::config;
 use support::world::{World, on_either_database};
@@ -13,8 +13,17 @@ use support::world::{World, on_either_database};
 /// The headers that no attempt changes: all but the time, the signature over it, and the span of
 /// the trace.
 fn same_headers(request: &Request) -> Vec<String> {
-    let own = ["webhook-timestamp: ", "webhook-signature: ", "traceparent: "];
-    request.headers.iter().filter(|line| !own.iter().any(|name| line.starts_with(name))).cloned().collect()
+    let own = [
+        "webhook-timestamp: ",
+        "webhook-signature: ",
+        "traceparent: ",
+    ];
+    request
+        .headers
+        .iter()
+        .filter(|line| !own.iter().any(|name| line.starts_with(name)))
+        .cloned()
+        .collect()
 }
 
 on_either_database! {

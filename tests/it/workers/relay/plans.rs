@@ -12,14 +12,21 @@ use support::database::{Database, Dialect};
 use support::relay::{erp_queue, lease_for_erp};
 use support::world::{World, on_both_databases};
 
-const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
+const TERMS: LeasePolicy = LeasePolicy {
+    parallel: 4,
+    length: Duration::from_mins(1),
+    takes_over: true,
+};
 
 /// A thousand tenants with an ERP and nothing to do, and one whose 20,000 orders wait for it, half
 /// of them with a payment.
 fn fill(database: &Database) {
     let now = clock_plus(database, 0);
-    let numbers =
-        |count: u32| format!("WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < {count})");
+    let numbers = |count: u32| {
+        format!(
+            "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < {count})"
+        )
+    };
     let message = |kind: &str, number: &str, position: u8, state: &str| {
         format!(
             "INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
@@ -92,6 +99,15 @@ on_both_databases! {
 #[track_caller]
 pub fn assert_by_index(database: &Database, statement: &str, index: &str) {
     let plan = plan(database, statement).join("\n");
-    let whole = ["Seq Scan on outbox", "SCAN outbox", "Hash", "Bitmap", "TEMP B-TREE FOR ORDER"];
-    assert!(plan.contains(index) && !whole.iter().any(|step| plan.contains(step)), "{statement}\n{plan}");
+    let whole = [
+        "Seq Scan on outbox",
+        "SCAN outbox",
+        "Hash",
+        "Bitmap",
+        "TEMP B-TREE FOR ORDER",
+    ];
+    assert!(
+        plan.contains(index) && !whole.iter().any(|step| plan.contains(step)),
+        "{statement}\n{plan}"
+    );
 }

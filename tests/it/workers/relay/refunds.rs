@@ -9,15 +9,28 @@ use support::world::{TENANT, World, on_either_database};
 
 /// Refunds an order of which nothing was paid by its total.
 async fn give_back(world: &World, shop: &Caller, key: &str, order_id: &str) -> String {
-    world.database().execute("UPDATE orders SET paid_amount = '39.9'");
-    let body = json!({"orderId": order_id, "amount": "5.00", "currency": "EUR", "externalRefundId": key});
-    let made = shop.post("/v1/refunds", key, &body).await.expect(201).json();
+    world
+        .database()
+        .execute("UPDATE orders SET paid_amount = '39.9'");
+    let body =
+        json!({"orderId": order_id, "amount": "5.00", "currency": "EUR", "externalRefundId": key});
+    let made = shop
+        .post("/v1/refunds", key, &body)
+        .await
+        .expect(201)
+        .json();
     made["operationId"].as_str().expect("an id").to_owned()
 }
 
 async fn pay(shop: &Caller, key: &str, order_id: &str) -> String {
     let body = json!({"orderId": order_id, "amount": "39.90", "currency": "EUR", "method": "card"});
-    shop.post("/v1/payments", key, &body).await.expect(201).json()["operationId"].as_str().expect("an id").to_owned()
+    shop.post("/v1/payments", key, &body)
+        .await
+        .expect(201)
+        .json()["operationId"]
+        .as_str()
+        .expect("an id")
+        .to_owned()
 }
 
 /// The status and the error of an operation.

@@ -14,10 +14,14 @@ const SOON: std::time::Duration = std::time::Duration::from_mins(3);
 /// Seconds from the end of the last attempt to the next.
 fn pause(operation: &Value) -> i64 {
     let instant = |value: &Value| {
-        let text = value.as_str().unwrap_or_else(|| panic!("an instant is missing in {operation}"));
+        let text = value
+            .as_str()
+            .unwrap_or_else(|| panic!("an instant is missing in {operation}"));
         chrono::DateTime::parse_from_rfc3339(text).expect("the API writes RFC 3339")
     };
-    let attempts = operation["erp"]["attempts"].as_array().expect("there were attempts");
+    let attempts = operation["erp"]["attempts"]
+        .as_array()
+        .expect("there were attempts");
     let ended = instant(&attempts.last().expect("there was one")["endedAt"]);
     (instant(&operation["erp"]["nextAttemptAt"]) - ended).num_seconds()
 }

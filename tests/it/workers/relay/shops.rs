@@ -11,7 +11,8 @@ use support::erp::{FakeErp, Step};
 use support::http::{Caller, send};
 use support::process;
 use support::relay::{
-    FAST, ManualRelay, SECRET, connect_sandbox, create, end_settle_window, make_due, operation, relay_config,
+    FAST, ManualRelay, SECRET, connect_sandbox, create, end_settle_window, make_due, operation,
+    relay_config,
 };
 use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
@@ -23,7 +24,19 @@ const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck:cs");
 
 /// Connects the shop of a channel as an operator does.
 fn tell(world: &World, channel: &str, how: &[&str]) {
-    let arguments = [&["shop", "tell", "--tenant", TENANT, "--channel", channel, "--kind"], how].concat();
+    let arguments = [
+        &[
+            "shop",
+            "tell",
+            "--tenant",
+            TENANT,
+            "--channel",
+            channel,
+            "--kind",
+        ],
+        how,
+    ]
+    .concat();
     let output = process::run(world.database().url(), &arguments, &[KEY, SECRET, FAST[0]]);
     assert!(output.status.success(), "{output:?}");
 }
@@ -45,21 +58,49 @@ struct Sold<'a> {
 
 impl<'a> Sold<'a> {
     async fn by_a_shop_with(world: &'a World, lists: &[&'static str], is_paid: bool) -> Self {
-        let (webhooks, shop) = (Woo::connect(world), Scripted::<woocommerce::Woocommerce>::start());
+        let (webhooks, shop) = (
+            Woo::connect(world),
+            Scripted::<woocommerce::Woocommerce>::start(),
+        );
         connect_sandbox(world, TENANT);
-        tell(world, CHANNEL, &["woocommerce", "--url", &format!("http://{}", shop.address()), "--secret-env", KEY.0]);
+        tell(
+            world,
+            CHANNEL,
+            &[
+                "woocommerce",
+                "--url",
+                &format!("http://{}", shop.address()),
+                "--secret-env",
+                KEY.0,
+            ],
+        );
         let mut order = Capture::read("05a").json();
         order["date_paid_gmt"] = is_paid.then_some("2026-12-17T06:08:27").into();
         webhooks.send_order(&order).await;
         work(world, &inbox(world, &[])).await;
-        shop.with(|shop| (shop.order, shop.lists) = (order, lists.iter().map(|list| (*list, Vec::new())).collect()));
-        let secrets = Secrets::from_iter([KEY, SECRET].map(|(name, secret)| (name.to_owned(), secret.to_owned())));
-        let relay = ManualRelay::of(&Config { secrets, ..relay_config(world.database(), &[]) });
+        shop.with(|shop| {
+            (shop.order, shop.lists) = (
+                order,
+                lists.iter().map(|list| (*list, Vec::new())).collect(),
+            )
+        });
+        let secrets = Secrets::from_iter(
+            [KEY, SECRET].map(|(name, secret)| (name.to_owned(), secret.to_owned())),
+        );
+        let relay = ManualRelay::of(&Config {
+            secrets,
+            ..relay_config(world.database(), &[])
+        });
         relay.drain(world).await;
         let erp = world.caller(
             TENANT,
             "warehouse",
-            &["shipments:write", "orders:read", "operations:read", "operations:manage"],
+            &[
+                "shipments:write",
+                "orders:read",
+                "operations:read",
+                "operations:manage",
+            ],
         );
         Self {
             world,
@@ -72,8 +113,13 @@ impl<'a> Sold<'a> {
     }
 
     async fn ship(&self, name: &str, mut body: Value) -> Value {
-        (body["orderId"], body["externalShipmentId"]) = (self.order_id.as_str().into(), name.into());
-        self.erp.post("/v1/shipments", name, &body).await.expect(201).json()
+        (body["orderId"], body["externalShipmentId"]) =
+            (self.order_id.as_str().into(), name.into());
+        self.erp
+            .post("/v1/shipments", name, &body)
+            .await
+            .expect(201)
+            .json()
     }
 
     /// One piece leaves with its number. The rest leaves without one, gets a wrong one, and then
@@ -81,7 +127,8 @@ impl<'a> Sold<'a> {
     async fn ships_in_two_parcels(&self) {
         for list in ["order", "fulfillments", "shipment-trackings", "notes"] {
             for method in ["POST", "PUT", "DELETE"] {
-                self.shop.script(&format!("{method} {list}"), &[Action::ExecuteThenCut; 9]);
+                self.shop
+                    .script(&format!("{method} {list}"), &[Action::ExecuteThenCut; 9]);
             }
         }
         let first = json!({"carrier": "B&B", "trackingNumber": "N1", "items": [{"lineId": "108", "qty": 1}]});
@@ -90,24 +137,50 @@ impl<'a> Sold<'a> {
         assert_eq!(self.status(), "processing");
         let path = text(&self.ship("OUT/2", json!({})).await["links"], "self");
         for number in ["wrong", "N2"] {
-            send(self.erp.command(Method::PUT, &path, number, &json!({"trackingNumber": number}))).await.expect(200);
+            send(self.erp.command(
+                Method::PUT,
+                &path,
+                number,
+                &json!({"trackingNumber": number}),
+            ))
+            .await
+            .expect(200);
         }
         for _ in 0..12 {
             end_settle_window(self.world);
             self.step().await;
         }
-        assert_eq!((self.status().as_str(), self.shop.requests("PUT order")), ("completed", 1));
-        assert_eq!(self.world.count("operations WHERE status <> 'succeeded'"), 0);
+        assert_eq!(
+            (self.status().as_str(), self.shop.requests("PUT order")),
+            ("completed", 1)
+        );
+        assert_eq!(
+            self.world.count("operations WHERE status <> 'succeeded'"),
+            0
+        );
         self.the_echo_changes_nothing().await;
     }
 
     async fn the_echo_changes_nothing(&self) {
-        let all =
-            || (self.world.rows("SELECT * FROM orders"), self.world.count("operations"), self.world.count("issues"));
+        let all = || {
+            (
+                self.world.rows("SELECT * FROM orders"),
+                self.world.count("operations"),
+                self.world.count("issues"),
+            )
+        };
         let before = all();
-        self.webhooks.send_order(&self.shop.with(|shop| shop.order.clone())).await;
+        self.webhooks
+            .send_order(&self.shop.with(|shop| shop.order.clone()))
+            .await;
         work(self.world, &inbox(self.world, &[])).await;
-        assert_eq!((all(), self.world.count("issues WHERE code <> 'paid_not_refunded'")), (before, 0));
+        assert_eq!(
+            (
+                all(),
+                self.world.count("issues WHERE code <> 'paid_not_refunded'")
+            ),
+            (before, 0)
+        );
     }
 
     async fn step(&self) -> usize {
@@ -121,7 +194,12 @@ impl<'a> Sold<'a> {
 
     /// A field of each entry of a list.
     fn listed(&self, list: &str, field: &str) -> Vec<Value> {
-        self.shop.with(|shop| shop.lists[list].iter().map(|entry| entry[field].clone()).collect())
+        self.shop.with(|shop| {
+            shop.lists[list]
+                .iter()
+                .map(|entry| entry[field].clone())
+                .collect()
+        })
     }
 }
 

@@ -13,15 +13,21 @@ use support::database::Dialect;
 use crate::workers::retention::{FORGOTTEN, age_where};
 use support::erp::{FakeErp, Step};
 use support::relay::{
-    ManualRelay, SHORT_ERP_TIMEOUT, connect, create, lease_for_erp, make_due, operation, order, outcomes, relay_config,
-    shop_with,
+    ManualRelay, SHORT_ERP_TIMEOUT, connect, create, lease_for_erp, make_due, operation, order,
+    outcomes, relay_config, shop_with,
 };
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
 use support::world::{TENANT, World, on_either_database, on_postgres};
 
 const SOON: Duration = Duration::from_mins(3);
-const EVERYTHING: &[&str] = &["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage"];
+const EVERYTHING: &[&str] = &[
+    "orders:write",
+    "orders:read",
+    "payments:write",
+    "operations:read",
+    "operations:manage",
+];
 
 on_either_database! {
     /// A firewall answers 403 to the second request; the first has been taken.

@@ -10,29 +10,43 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process;
 use support::relay::{
-    ManualRelay, SECRET, connect, connect_to_none, create, end_leases, make_due, operation, order, outcomes, remote,
-    set, shop_with, shop_without_erp,
+    ManualRelay, SECRET, connect, connect_to_none, create, end_leases, make_due, operation, order,
+    outcomes, remote, set, shop_with, shop_without_erp,
 };
 use support::transaction::{OpenTransaction, until_waiting};
 use support::world::{TENANT, World, on_either_database, on_postgres};
 
 /// A shop that may do everything, of a tenant of whose ERP nobody has said anything.
 fn shop(world: &World) -> Caller {
-    let scopes = ["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage"];
+    let scopes = [
+        "orders:write",
+        "orders:read",
+        "payments:write",
+        "operations:read",
+        "operations:manage",
+    ];
     world.caller(TENANT, "shop", &scopes)
 }
 
 async fn pay(shop: &Caller, order_id: &str, key: &str) -> String {
     let payment = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "method": "card"});
-    let answer = shop.post("/v1/payments", key, &payment).await.expect(201).json();
+    let answer = shop
+        .post("/v1/payments", key, &payment)
+        .await
+        .expect(201)
+        .json();
     answer["operationId"].as_str().expect("an id").to_owned()
 }
 
 async fn cancel(shop: &Caller, order_id: &str) -> Value {
-    shop.post(&format!("/v1/orders/{order_id}/cancel"), &format!("cancel-{order_id}"), &json!({}))
-        .await
-        .expect(200)
-        .json()
+    shop.post(
+        &format!("/v1/orders/{order_id}/cancel"),
+        &format!("cancel-{order_id}"),
+        &json!({}),
+    )
+    .await
+    .expect(200)
+    .json()
 }
 
 on_either_database! {

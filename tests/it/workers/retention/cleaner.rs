@@ -21,12 +21,16 @@ const LIMIT: Duration = Duration::from_mins(3);
 /// Gives the seeded rows of a prefix to another tenant.
 fn give_to(database: &Database, tenant: &str, prefix: &str) {
     for table in ["claims", "operations"] {
-        database.execute(&format!("UPDATE {table} SET tenant_id = '{tenant}' WHERE idempotency_key LIKE '{prefix}-%'"));
+        database.execute(&format!(
+            "UPDATE {table} SET tenant_id = '{tenant}' WHERE idempotency_key LIKE '{prefix}-%'"
+        ));
     }
 }
 
 fn bodies_kept(world: &World) -> usize {
-    world.rows("SELECT 1 AS kept FROM operations WHERE reply_body IS NOT NULL").len()
+    world
+        .rows("SELECT 1 AS kept FROM operations WHERE reply_body IS NOT NULL")
+        .len()
 }
 
 on_both_databases! {
@@ -200,7 +204,9 @@ const PATIENT: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
 fn while_locked<T>(database: &Database, lock: &str, work: impl FnOnce() -> T) -> T {
     connect(database)
         .transaction(Duration::from_secs(5), |db| {
-            let Db::Postgres(postgres) = db else { panic!("rows are locked on PostgreSQL alone") };
+            let Db::Postgres(postgres) = db else {
+                panic!("rows are locked on PostgreSQL alone")
+            };
             sql_query(PATIENT).execute(postgres.connection())?;
             sql_query(lock).execute(postgres.connection())?;
             Ok(work())
@@ -215,12 +221,28 @@ fn postgres_skips_locked_rows() {
         seed(world.database(), "old", 3, -DAY, -60);
         for (prefix, lock, keys, bodies) in [
             // The body of the key that cannot be forgotten is past its window, too.
-            ("spent", "SELECT 1 FROM claims WHERE idempotency_key = 'old-2' FOR UPDATE", 2, 4),
-            ("later", "SELECT 1 FROM operations WHERE idempotency_key IN ('old-2', 'later-1') FOR UPDATE", 0, 2),
+            (
+                "spent",
+                "SELECT 1 FROM claims WHERE idempotency_key = 'old-2' FOR UPDATE",
+                2,
+                4,
+            ),
+            (
+                "later",
+                "SELECT 1 FROM operations WHERE idempotency_key IN ('old-2', 'later-1') FOR UPDATE",
+                0,
+                2,
+            ),
         ] {
             seed(world.database(), prefix, 3, -60, DAY);
             let batches = while_locked(world.database(), lock, || sweep(world.database(), 500));
-            let rows = |step| batches.iter().filter(|batch| batch.step.as_str() == step).map(|batch| batch.rows).sum();
+            let rows = |step| {
+                batches
+                    .iter()
+                    .filter(|batch| batch.step.as_str() == step)
+                    .map(|batch| batch.rows)
+                    .sum()
+            };
             assert_eq!((rows("keys"), rows("bodies")), (keys, bodies), "{lock}");
         }
         assert_eq!(sweep(world.database(), 500).len(), 2);
@@ -235,30 +257,58 @@ fn postgres_serves_requests_during_a_slow_cleanup() {
         world.restart(&[("ORDERS_POOL_SIZE", "1")]).await;
         let shop = shop_without_erp(&world);
         for (key, aged) in [("spent", SPENT), ("old", FORGOTTEN)] {
-            shop.post("/v1/orders", key, &order(Some(key))).await.expect(201);
-            super::age_where(world.database(), aged, &format!("idempotency_key = '{key}'"));
+            shop.post("/v1/orders", key, &order(Some(key)))
+                .await
+                .expect(201);
+            super::age_where(
+                world.database(),
+                aged,
+                &format!("idempotency_key = '{key}'"),
+            );
         }
         // A batch that does not come to its end holds the rows as this transaction does.
         let mut db = connect(world.database());
-        let Db::Postgres(postgres) = &mut db else { panic!("this test is for PostgreSQL") };
+        let Db::Postgres(postgres) = &mut db else {
+            panic!("this test is for PostgreSQL")
+        };
         let conn = postgres.connection();
-        sql_query("BEGIN").execute(conn).expect("a transaction begins");
+        sql_query("BEGIN")
+            .execute(conn)
+            .expect("a transaction begins");
         sql_query(PATIENT).execute(conn).expect("it is a setting");
-        sql_query("SELECT 1 FROM claims, operations FOR UPDATE").execute(conn).expect("nobody holds these rows");
+        sql_query("SELECT 1 FROM claims, operations FOR UPDATE")
+            .execute(conn)
+            .expect("nobody holds these rows");
 
         assert_eq!(
-            shop.post("/v1/orders", "spent", &order(Some("spent"))).await.expect(409).error(),
+            shop.post("/v1/orders", "spent", &order(Some("spent")))
+                .await
+                .expect(409)
+                .error(),
             "IdempotencyKeyExpired"
         );
-        shop.post("/v1/orders", "new", &order(Some("new"))).await.expect(201);
+        shop.post("/v1/orders", "new", &order(Some("new")))
+            .await
+            .expect(201);
         // The forgotten key itself is the one thing that has to wait, as long as its client wants,
         // and then hears the truth.
-        let request = shop.request(reqwest::Method::POST, "/v1/orders").header("Idempotency-Key", "old");
-        let waiting = support::http::send(request.header("Prefer", "wait=1").json(&order(Some("old")))).await;
+        let request = shop
+            .request(reqwest::Method::POST, "/v1/orders")
+            .header("Idempotency-Key", "old");
+        let waiting =
+            support::http::send(request.header("Prefer", "wait=1").json(&order(Some("old")))).await;
         assert_eq!(waiting.expect(409).error(), "IdempotencyKeyInProgress");
 
-        sql_query("ROLLBACK").execute(conn).expect("a transaction ends");
-        assert_eq!(shop.post("/v1/orders", "old", &order(Some("old"))).await.expect(409).error(), "DuplicateOrder");
+        sql_query("ROLLBACK")
+            .execute(conn)
+            .expect("a transaction ends");
+        assert_eq!(
+            shop.post("/v1/orders", "old", &order(Some("old")))
+                .await
+                .expect(409)
+                .error(),
+            "DuplicateOrder"
+        );
         assert_eq!(world.count("orders"), 3);
     });
 }

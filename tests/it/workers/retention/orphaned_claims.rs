@@ -34,13 +34,15 @@ fn hold_up(database: &Database) {
     });
 }
 
-const SLEEPERS: &str = "FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()";
+const SLEEPERS: &str =
+    "FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()";
 
 fn let_go(database: &Database) {
     match database.dialect() {
         // A server notices only at its next word to the client that nobody is there any more.
-        Dialect::Postgres => database
-            .execute(&format!("SELECT pg_terminate_backend(pid) {SLEEPERS}; DROP TRIGGER hold_up ON order_lines")),
+        Dialect::Postgres => database.execute(&format!(
+            "SELECT pg_terminate_backend(pid) {SLEEPERS}; DROP TRIGGER hold_up ON order_lines"
+        )),
         Dialect::Sqlite => database.execute("DROP TRIGGER hold_up"),
     }
 }
@@ -48,9 +50,12 @@ fn let_go(database: &Database) {
 /// Whether a command is in the middle of its transaction.
 fn is_held_up(database: &Database) -> bool {
     match connect(database) {
-        Db::Postgres(_) | Db::Citus(_) => !database.rows(&format!("SELECT 1 AS found {SLEEPERS}")).is_empty(),
+        Db::Postgres(_) | Db::Citus(_) => !database
+            .rows(&format!("SELECT 1 AS found {SLEEPERS}"))
+            .is_empty(),
         Db::Sqlite(mut conn) => {
-            conn.batch_execute("PRAGMA busy_timeout = 0").expect("SQLite knows this setting");
+            conn.batch_execute("PRAGMA busy_timeout = 0")
+                .expect("SQLite knows this setting");
             conn.batch_execute("BEGIN IMMEDIATE; ROLLBACK").is_err()
         }
     }
@@ -58,10 +63,22 @@ fn is_held_up(database: &Database) -> bool {
 
 /// Issues an API key by the command line, as an operator does.
 fn issue_key(database: &Database) -> String {
-    let arguments = ["key", "add", "--tenant", "acme", "--client", "shop", "--scopes", "orders:write"];
+    let arguments = [
+        "key",
+        "add",
+        "--tenant",
+        "acme",
+        "--client",
+        "shop",
+        "--scopes",
+        "orders:write",
+    ];
     let output = process::run(database.url(), &arguments, &[]);
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).expect("a key is text").trim().to_owned()
+    String::from_utf8(output.stdout)
+        .expect("a key is text")
+        .trim()
+        .to_owned()
 }
 
 async fn a_killed_command_leaves_nothing_and_runs_at_once_afterwards(dialect: Dialect) {
@@ -70,32 +87,54 @@ async fn a_killed_command_leaves_nothing_and_runs_at_once_afterwards(dialect: Di
     let service = Process::serve(database.url(), &[]);
     let shop = Caller::new(service.address(), Some(key));
     hold_up(&database);
-    let request = shop.request(reqwest::Method::POST, "/v1/orders").header("Idempotency-Key", "key-1");
+    let request = shop
+        .request(reqwest::Method::POST, "/v1/orders")
+        .header("Idempotency-Key", "key-1");
     let cut_off = actix_web::rt::spawn(request.json(&order(Some("1"))).send());
-    eventually(LIMIT, "the command to be in its transaction", async || is_held_up(&database).then_some(())).await;
+    eventually(LIMIT, "the command to be in its transaction", async || {
+        is_held_up(&database).then_some(())
+    })
+    .await;
     service.kill();
-    assert!(cut_off.await.expect("the client does not panic").is_err(), "the answer is lost");
+    assert!(
+        cut_off.await.expect("the client does not panic").is_err(),
+        "the answer is lost"
+    );
 
     let_go(&database);
     for table in ["claims", "operations", "orders", "outbox"] {
         assert_eq!(database.count(table), 0, "{table}");
     }
     let service = Process::serve(database.url(), &[]);
-    let made = shop.at(service.address()).post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
+    let made = shop
+        .at(service.address())
+        .post("/v1/orders", "key-1", &order(Some("1")))
+        .await
+        .expect(201);
     assert_eq!(made.header("idempotent-replayed"), Some("false"));
-    assert_eq!((database.count("orders"), database.count("claims"), database.count("outbox")), (1, 1, 1));
+    assert_eq!(
+        (
+            database.count("orders"),
+            database.count("claims"),
+            database.count("outbox")
+        ),
+        (1, 1, 1)
+    );
     assert_whole(&database);
 }
 
 #[test]
 fn a_killed_command_leaves_nothing_on_sqlite() {
-    actix_web::rt::System::new().block_on(a_killed_command_leaves_nothing_and_runs_at_once_afterwards(Dialect::Sqlite));
+    actix_web::rt::System::new().block_on(
+        a_killed_command_leaves_nothing_and_runs_at_once_afterwards(Dialect::Sqlite),
+    );
 }
 
 #[test]
 fn a_killed_command_leaves_nothing_on_postgres() {
-    actix_web::rt::System::new()
-        .block_on(a_killed_command_leaves_nothing_and_runs_at_once_afterwards(Dialect::Postgres));
+    actix_web::rt::System::new().block_on(
+        a_killed_command_leaves_nothing_and_runs_at_once_afterwards(Dialect::Postgres),
+    );
 }
 
 on_both_databases! {

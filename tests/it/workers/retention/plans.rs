@@ -18,12 +18,16 @@ pub fn statements_of(database: &Database, work: impl FnOnce(&mut Db)) -> Vec<Str
     let seen = Arc::clone(&caught);
     let catch = move |event: InstrumentationEvent<'_>| {
         if let InstrumentationEvent::StartQuery { query, .. } = event {
-            seen.lock().expect("nobody panics with it").push(query.to_string());
+            seen.lock()
+                .expect("nobody panics with it")
+                .push(query.to_string());
         }
     };
     let mut db = connect(database);
     match &mut db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => postgres.connection().set_instrumentation(catch),
+        Db::Postgres(postgres) | Db::Citus(postgres) => {
+            postgres.connection().set_instrumentation(catch)
+        }
         Db::Sqlite(conn) => conn.set_instrumentation(catch),
     }
     work(&mut db);
@@ -54,7 +58,10 @@ fn literal(value: &str) -> String {
     if value == "None" {
         return "NULL".to_owned();
     }
-    let value = value.strip_prefix("Some(").and_then(|value| value.strip_suffix(')')).unwrap_or(value);
+    let value = value
+        .strip_prefix("Some(")
+        .and_then(|value| value.strip_suffix(')'))
+        .unwrap_or(value);
     match value.strip_prefix('[') {
         Some(list) => format!("'{{{}}}'", list.trim_end_matches(']')),
         None => format!("'{}'", value.trim_matches('"')),
@@ -63,7 +70,9 @@ fn literal(value: &str) -> String {
 
 /// How the database carries a statement out, a line for each step. PostgreSQL needs [`PLAN_OF`].
 pub fn plan(database: &Database, statement: &str) -> Vec<String> {
-    let (sql, values) = statement.split_once(" -- binds: ").expect("Diesel shows the values behind a marker");
+    let (sql, values) = statement
+        .split_once(" -- binds: ")
+        .expect("Diesel shows the values behind a marker");
     let (query, column) = match database.dialect() {
         Dialect::Sqlite => (format!("EXPLAIN QUERY PLAN {sql}"), "detail"),
         Dialect::Postgres => {
@@ -71,11 +80,16 @@ pub fn plan(database: &Database, statement: &str) -> Vec<String> {
             for (index, value) in literals(values).iter().enumerate().rev() {
                 sql = sql.replace(&format!("${}", index + 1), value);
             }
-            (format!("SELECT plan_of($statement${sql}$statement$) AS line"), "line")
+            (
+                format!("SELECT plan_of($statement${sql}$statement$) AS line"),
+                "line",
+            )
         }
     };
     let rows = database.rows(&query);
-    rows.iter().map(|row| row[column].as_str().expect("a plan is text").to_owned()).collect()
+    rows.iter()
+        .map(|row| row[column].as_str().expect("a plan is text").to_owned())
+        .collect()
 }
 
 /// Lets a query on PostgreSQL return a plan.

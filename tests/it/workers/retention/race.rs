@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use order_service::workers::retention::{Batch, Step, Sweep};
 use serde_json::Value;
 
-use crate::workers::retention::{DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed};
+use crate::workers::retention::{
+    DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed,
+};
 use support::database::Dialect;
 use support::http::{Caller, Response};
 use support::matrix;
@@ -24,7 +26,12 @@ const AT_ONCE: usize = 16;
 const HEAD_STARTS: u32 = 16;
 
 async fn post(shop: &Caller, number: usize) -> Response {
-    shop.post("/v1/orders", &format!("key-{number}"), &order(Some(&format!("order-{number}")))).await
+    shop.post(
+        "/v1/orders",
+        &format!("key-{number}"),
+        &order(Some(&format!("order-{number}"))),
+    )
+    .await
 }
 
 /// Makes one order for each round, and makes their keys old: the even ones spent, the odd ones
@@ -32,20 +39,35 @@ async fn post(shop: &Caller, number: usize) -> Response {
 async fn make_old_orders(world: &World, shop: &Caller, rounds: usize) {
     for first in (0..rounds).step_by(AT_ONCE) {
         let numbers = first..(first + AT_ONCE).min(rounds);
-        for answer in futures_util::future::join_all(numbers.map(|number| post(shop, number))).await {
+        for answer in futures_util::future::join_all(numbers.map(|number| post(shop, number))).await
+        {
             answer.expect(201);
         }
     }
-    let digit = |digits: [u8; 5]| digits.map(|digit| format!("idempotency_key LIKE '%{digit}'")).join(" OR ");
+    let digit = |digits: [u8; 5]| {
+        digits
+            .map(|digit| format!("idempotency_key LIKE '%{digit}'"))
+            .join(" OR ")
+    };
     age_where(world.database(), SPENT, &digit([0, 2, 4, 6, 8]));
     age_where(world.database(), FORGOTTEN, &digit([1, 3, 5, 7, 9]));
 }
 
 /// The spent keys (0) or the forgotten ones (1), in the order in which the cleaner takes them.
 fn in_the_cleaners_order(world: &World, until: &str, kind: usize) -> Vec<usize> {
-    let rows = world.rows(&format!("SELECT idempotency_key FROM operations ORDER BY {until}"));
-    let number = |row: &Value| row["idempotency_key"].as_str()?.strip_prefix("key-")?.parse::<usize>().ok();
-    let numbers = rows.iter().map(|row| number(row).expect("a key of this test"));
+    let rows = world.rows(&format!(
+        "SELECT idempotency_key FROM operations ORDER BY {until}"
+    ));
+    let number = |row: &Value| {
+        row["idempotency_key"]
+            .as_str()?
+            .strip_prefix("key-")?
+            .parse::<usize>()
+            .ok()
+    };
+    let numbers = rows
+        .iter()
+        .map(|row| number(row).expect("a key of this test"));
     numbers.filter(|number| number % 2 == kind).collect()
 }
 
@@ -146,10 +168,27 @@ fn concurrent_requests_with_a_key_past_retention_create_one_order() {
                 caller.post("/v1/orders", "key-1", &body)
             });
             let answers = futures_util::future::join_all(requests).await;
-            let bodies: Vec<Vec<u8>> = answers.into_iter().map(|answer| answer.expect(201).body).collect();
-            assert!(bodies.iter().all(|body| *body == bodies[0]), "round {round}: one order id in all bodies");
-            assert_eq!(world.count("orders"), round, "one order each time that the key is new");
-            assert_eq!((world.count("claims"), world.count("operations"), world.count("outbox")), (1, 1, 0));
+            let bodies: Vec<Vec<u8>> = answers
+                .into_iter()
+                .map(|answer| answer.expect(201).body)
+                .collect();
+            assert!(
+                bodies.iter().all(|body| *body == bodies[0]),
+                "round {round}: one order id in all bodies"
+            );
+            assert_eq!(
+                world.count("orders"),
+                round,
+                "one order each time that the key is new"
+            );
+            assert_eq!(
+                (
+                    world.count("claims"),
+                    world.count("operations"),
+                    world.count("outbox")
+                ),
+                (1, 1, 0)
+            );
             age_where(world.database(), FORGOTTEN, "1 = 1");
         }
         assert_whole(world.database());

@@ -1,13 +1,18 @@
 //! Responses depend only on a key's age, never on whether or how far the cleaner has run.
 
-use super::{DAY, FORGOTTEN, SPENT, age, assert_replayed, assert_whole, clock_plus, order, shown, sweep};
+use super::{
+    DAY, FORGOTTEN, SPENT, age, assert_replayed, assert_whole, clock_plus, order, shown, sweep,
+};
 use support::http::Caller;
 use support::relay::shop_without_erp;
 use support::world::{World, on_both_databases};
 
 /// The answer to a request with another body than the first one's.
 async fn conflict(shop: &Caller, key: &str) -> support::http::Response {
-    let answer = shop.post("/v1/orders", key, &order(Some("another"))).await.expect(409);
+    let answer = shop
+        .post("/v1/orders", key, &order(Some("another")))
+        .await
+        .expect(409);
     assert_eq!(answer.error(), "IdempotencyKeyConflict");
     answer
 }

@@ -37,33 +37,73 @@ fn the_target_is_what_is_available_and_known_to_be_unsold() {
     ] {
         let facts = Facts {
             products: vec![product(1, "A", ShopStock::Quantity(Decimal::from(in_shop)))],
-            available: [("A".to_owned(), Figure::Quantity(available.parse().expect("a decimal")))].into(),
+            available: [(
+                "A".to_owned(),
+                Figure::Quantity(available.parse().expect("a decimal")),
+            )]
+            .into(),
             in_doubt: [("A".to_owned(), Decimal::from(in_doubt))].into(),
             buffer,
             is_caught_up,
         };
-        let targets: Vec<Decimal> = plan(&facts).changes.iter().map(|change| change.to).collect();
-        assert_eq!(targets, Vec::from_iter((expected != in_shop).then_some(Decimal::from(expected))), "{facts:?}");
+        let targets: Vec<Decimal> = plan(&facts)
+            .changes
+            .iter()
+            .map(|change| change.to)
+            .collect();
+        assert_eq!(
+            targets,
+            Vec::from_iter((expected != in_shop).then_some(Decimal::from(expected))),
+            "{facts:?}"
+        );
     }
 }
 
 #[test]
 fn a_delta_keeps_sales_and_restocks_nothing_twice() {
-    for (first, current, target, expected) in [(5, 5, 8, 3), (5, 4, 8, 3), (5, 8, 8, 0), (5, 4, 2, -3), (5, 1, 0, -1)] {
-        assert_eq!(delta(first.into(), current.into(), target.into()), expected, "{first} {current} {target}");
+    for (first, current, target, expected) in [
+        (5, 5, 8, 3),
+        (5, 4, 8, 3),
+        (5, 8, 8, 0),
+        (5, 4, 2, -3),
+        (5, 1, 0, -1),
+    ] {
+        assert_eq!(
+            delta(first.into(), current.into(), target.into()),
+            expected,
+            "{first} {current} {target}"
+        );
     }
 }
 
 #[test]
 fn a_product_without_one_figure_is_not_written() {
-    let (one, five) = (ShopStock::Quantity(Decimal::ONE), Figure::Quantity(5.into()));
+    let (one, five) = (
+        ShopStock::Quantity(Decimal::ONE),
+        Figure::Quantity(5.into()),
+    );
     let skus = ["", "SHOP", "SERVICE", "TWICE", "COPY", "COPY"];
-    let mut products: Vec<Product> = (1..).zip(skus).map(|(id, sku)| product(id, sku, one)).collect();
-    products.extend([product(7, "PARENT", ShopStock::Shared), product(8, "FREE", ShopStock::Unmanaged)]);
+    let mut products: Vec<Product> = (1..)
+        .zip(skus)
+        .map(|(id, sku)| product(id, sku, one))
+        .collect();
+    products.extend([
+        product(7, "PARENT", ShopStock::Shared),
+        product(8, "FREE", ShopStock::Unmanaged),
+    ]);
     let known = ["COPY", "PARENT", "FREE", "ERP"].map(|sku| (sku, five));
-    let figures = [("SERVICE", Figure::Untracked), ("TWICE", Figure::Ambiguous)].into_iter().chain(known);
-    let available = figures.map(|(sku, figure)| (sku.to_owned(), figure)).collect();
-    let plan = plan(&Facts { products, available, is_caught_up: true, ..Facts::default() });
+    let figures = [("SERVICE", Figure::Untracked), ("TWICE", Figure::Ambiguous)]
+        .into_iter()
+        .chain(known);
+    let available = figures
+        .map(|(sku, figure)| (sku.to_owned(), figure))
+        .collect();
+    let plan = plan(&Facts {
+        products,
+        available,
+        is_caught_up: true,
+        ..Facts::default()
+    });
     assert_eq!(plan.changes, []);
     let expected = [
         ("#1", Unknown::NoSku),
@@ -74,6 +114,9 @@ fn a_product_without_one_figure_is_not_written() {
         ("COPY", Unknown::AmbiguousInShop),
         ("PARENT", Unknown::Shared),
     ];
-    assert_eq!(plan.unknown, expected.map(|(sku, reason)| (sku.to_owned(), reason)));
+    assert_eq!(
+        plan.unknown,
+        expected.map(|(sku, reason)| (sku.to_owned(), reason))
+    );
     assert_eq!([plan.unmanaged, plan.only_in_erp], [["FREE"], ["ERP"]]);
 }

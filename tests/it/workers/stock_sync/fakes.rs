@@ -49,8 +49,7 @@ impl Store {
 
     /// Like [`Store::add`], with these fields.
     pub fn add_with(&mut self, id: i64, sku: &str, fields: &Value) {
-        let mut product =
-            json!({"id": id, "parent_id": 0, "type": "simple", "sku": sku, "manage_stock": true, "stock_quantity": 0});
+        let mut product = json!({"id": id, "parent_id": 0, "type": "simple", "sku": sku, "manage_stock": true, "stock_quantity": 0});
         for (name, value) in fields.as_object().expect("an object") {
             product[name] = value.clone();
         }
@@ -58,7 +57,9 @@ impl Store {
     }
 
     pub fn quantity(&self, id: i64) -> i64 {
-        self.products[&id]["stock_quantity"].as_i64().expect("its stock is managed")
+        self.products[&id]["stock_quantity"]
+            .as_i64()
+            .expect("its stock is managed")
     }
 
     fn adjust(&mut self, id: i64, delta: i64) {
@@ -93,30 +94,48 @@ impl Store {
     /// Cancels the last order, which restocks its piece.
     pub fn cancel(&mut self) {
         let order = self.orders.last_mut().expect("something was sold");
-        (order["status"], order["date_modified_gmt"]) = (json!("cancelled"), json!("2026-12-18T11:00:00"));
+        (order["status"], order["date_modified_gmt"]) =
+            (json!("cancelled"), json!("2026-12-18T11:00:00"));
         self.adjust(1, 1);
     }
 
     fn list(&self, url: &url::Url, parent: impl Fn(i64) -> bool) -> Vec<&Value> {
-        let parameter = |name: &str| url.query_pairs().find(|(known, _)| known == name).map(|(_, value)| value);
-        let is_included =
-            |id: i64| parameter("include").is_none_or(|ids| ids.split(',').any(|one| one == id.to_string()));
+        let parameter = |name: &str| {
+            url.query_pairs()
+                .find(|(known, _)| known == name)
+                .map(|(_, value)| value)
+        };
+        let is_included = |id: i64| {
+            parameter("include").is_none_or(|ids| ids.split(',').any(|one| one == id.to_string()))
+        };
         let page: usize = parameter("page").map_or(1, |page| page.parse().expect("a number"));
         let products = self.cached.as_ref().unwrap_or(&self.products);
-        let found = products.iter().filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])));
-        found.map(|(_, product)| product).skip(100 * (page - 1)).take(100).collect()
+        let found = products
+            .iter()
+            .filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])));
+        found
+            .map(|(_, product)| product)
+            .skip(100 * (page - 1))
+            .take(100)
+            .collect()
     }
 
     fn batch(&mut self, parent: i64, body: &str) -> String {
         let body: Value = serde_json::from_str(body).expect("JSON");
         let mut results = Vec::new();
-        for update in body["update"].as_array().filter(|updates| updates.len() <= 100).expect("at most 100 updates") {
+        for update in body["update"]
+            .as_array()
+            .filter(|updates| updates.len() <= 100)
+            .expect("at most 100 updates")
+        {
             let id = number(&update["id"]);
             if self.crashing == Some(id) {
                 return http_response(500, "", "<title>Fatal error</title>");
             }
             if self.locked == Some(id) || self.products[&id]["parent_id"] != parent {
-                results.push(json!({"id": id, "error": {"code": "invalid_id", "message": "Invalid ID."}}));
+                results.push(
+                    json!({"id": id, "error": {"code": "invalid_id", "message": "Invalid ID."}}),
+                );
             } else {
                 self.adjust(id, number(&update["inventory_delta"]));
                 results.push(self.products[&id].clone());
@@ -140,12 +159,18 @@ impl Behaviour for Store {
 
     fn execute(&mut self, request: &Request) -> String {
         let url = url::Url::parse(&format!("http://shop{}", request.path)).expect("it is a path");
-        let segments: Vec<&str> = url.path().trim_start_matches("/wp-json/wc/v3/").split('/').collect();
+        let segments: Vec<&str> = url
+            .path()
+            .trim_start_matches("/wp-json/wc/v3/")
+            .split('/')
+            .collect();
         let id = |text: &str| text.parse::<i64>().expect("an id");
         match segments[..] {
             ["products"] => ok(&json!(self.list(&url, |parent| parent == 0))),
             ["variations"] if !self.is_old => ok(&json!(self.list(&url, |parent| parent != 0))),
-            ["products", of, "variations"] => ok(&json!(self.list(&url, |parent| parent == id(of)))),
+            ["products", of, "variations"] => {
+                ok(&json!(self.list(&url, |parent| parent == id(of))))
+            }
             ["products", "batch"] => self.batch(0, &request.body),
             ["products", of, "variations", "batch"] => self.batch(id(of), &request.body),
             ["orders"] => {
@@ -163,7 +188,11 @@ impl Behaviour for Store {
     }
 
     fn rejection(_: &str) -> String {
-        http_response(401, "", r#"{"code":"woocommerce_rest_authentication_error"}"#)
+        http_response(
+            401,
+            "",
+            r#"{"code":"woocommerce_rest_authentication_error"}"#,
+        )
     }
 
     fn not_found() -> String {
@@ -182,7 +211,11 @@ pub struct Warehouse {
 
 impl Warehouse {
     pub fn confirmed_sales(&self) -> i64 {
-        self.odoo.orders.iter().map(|sale| i64::from(sale["state"] == "sale")).sum()
+        self.odoo
+            .orders
+            .iter()
+            .map(|sale| i64::from(sale["state"] == "sale"))
+            .sum()
     }
 }
 
@@ -200,12 +233,21 @@ impl Behaviour for Warehouse {
         }
         let query: Value = serde_json::from_str(&request.body).expect("JSON");
         let product = |(id, (sku, on_hand)): (i64, (&String, &i64))| {
-            let outgoing = if sku == "ABC" { self.confirmed_sales() } else { 0 };
+            let outgoing = if sku == "ABC" {
+                self.confirmed_sales()
+            } else {
+                0
+            };
             json!({"id": id, "default_code": sku, "is_storable": true, "qty_available": on_hand,
                 "outgoing_qty": outgoing, "virtual_available": on_hand - outgoing})
         };
-        let later = (1..).zip(&self.on_hand).filter(|(id, _)| *id > number(&query["domain"][0][2]));
-        ok(&later.take(number(&query["limit"]).try_into().expect("it is positive")).map(product).collect())
+        let later = (1..)
+            .zip(&self.on_hand)
+            .filter(|(id, _)| *id > number(&query["domain"][0][2]));
+        ok(&later
+            .take(number(&query["limit"]).try_into().expect("it is positive"))
+            .map(product)
+            .collect())
     }
 
     fn rejection(name: &str) -> String {

@@ -26,20 +26,34 @@ fn open(world: &World) -> Db {
 }
 
 async fn report(client: &Caller, sku: &str, on_hand: u32, as_of: &str) -> Response {
-    let (key, body) = (uuid::Uuid::new_v4().to_string(), json!({"onHand": on_hand, "asOf": as_of}));
+    let (key, body) = (
+        uuid::Uuid::new_v4().to_string(),
+        json!({"onHand": on_hand, "asOf": as_of}),
+    );
     send(client.command(Method::PUT, &format!("/v1/stock/{sku}"), &key, &body)).await
 }
 
 /// On hand, pending, reserved and available.
 async fn level(client: &Caller) -> [Value; 4] {
     let level = client.get("/v1/stock/ABC").await.expect(200).json();
-    assert!(level["asOf"].is_string() && level["computedAt"].is_string(), "{level}");
+    assert!(
+        level["asOf"].is_string() && level["computedAt"].is_string(),
+        "{level}"
+    );
     ["onHand", "pending", "reserved", "available"].map(|name| level[name].clone())
 }
 
 async fn listed(client: &Caller, query: &str) -> (Vec<Value>, Value) {
-    let page = client.get(&format!("/v1/stock?{query}")).await.expect(200).json();
-    let skus = page["stock"].as_array().expect("a list").iter().map(|level| level["sku"].clone());
+    let page = client
+        .get(&format!("/v1/stock?{query}"))
+        .await
+        .expect(200)
+        .json();
+    let skus = page["stock"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|level| level["sku"].clone());
     (skus.collect(), page["nextCursor"].clone())
 }
 

@@ -17,10 +17,14 @@ use support::world::{TENANT, World, on_either_database};
 /// Runs a round that waits, after it has read the products, until `meanwhile` is done.
 async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Future<Output = ()>) {
     let gate = Arc::new(Barrier::new(2));
-    fixture.store.with(|store| store.gate = Some(Arc::clone(&gate)));
+    fixture
+        .store
+        .with(|store| store.gate = Some(Arc::clone(&gate)));
     let pass = async || {
         let gate = Arc::clone(&gate);
-        tokio::task::spawn_blocking(move || gate.wait()).await.expect("waiting does not panic");
+        tokio::task::spawn_blocking(move || gate.wait())
+            .await
+            .expect("waiting does not panic");
     };
     tokio::join!(fixture.round(), async {
         pass().await;
@@ -30,9 +34,13 @@ async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Future<Output 
 }
 
 fn gauge(world: &World, name: &str) -> Option<i64> {
-    let mut db = Db::open(&config(world.database().url(), &[]).database).expect("the database opens");
+    let mut db =
+        Db::open(&config(world.database().url(), &[]).database).expect("the database opens");
     let samples = collector::read(&mut db).expect("the gauges can be read");
-    samples.iter().find(|sample| sample.gauge.name == name).map(|sample| sample.value)
+    samples
+        .iter()
+        .find(|sample| sample.gauge.name == name)
+        .map(|sample| sample.value)
 }
 
 on_either_database! {

@@ -11,7 +11,8 @@ use support::world::{TENANT, World, on_either_database};
 fn deduct_before_purchase(store: &mut Store) {
     store.sell();
     store.orders[0]["status"] = json!("pending");
-    store.orders[0]["line_items"][0]["meta_data"] = json!([{"key": "_reduced_stock", "value": "1"}]);
+    store.orders[0]["line_items"][0]["meta_data"] =
+        json!([{"key": "_reduced_stock", "value": "1"}]);
 }
 
 support::on_both_databases! {

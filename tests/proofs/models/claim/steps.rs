@@ -3,8 +3,8 @@
 use stateright::{Model, Property};
 
 use super::{
-    Action, Age, Body, Cleaner, Execution, Flaw, Holder, Outcome, Phase, Protocol, Received, Recorded, State,
-    properties,
+    Action, Age, Body, Cleaner, Execution, Flaw, Holder, Outcome, Phase, Protocol, Received,
+    Recorded, State, properties,
 };
 
 /// How often a call tries to make or find a claim: `MAX_ATTEMPTS` of `commands::submit`.
@@ -70,7 +70,9 @@ impl Model for Protocol {
                 next.calls[call] = Phase::Answering(Received::Unavailable);
             }
             Action::Respond(call) => {
-                let Phase::Answering(received) = next.calls[call] else { return None };
+                let Phase::Answering(received) = next.calls[call] else {
+                    return None;
+                };
                 next.calls[call] = Phase::Ended(received);
             }
             Action::LoseResponse(call) => next.calls[call] = Phase::Ended(Received::Nothing),
@@ -98,9 +100,13 @@ impl Model for Protocol {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let promises = properties::PROMISES.iter().map(|(name, holds)| Property::always(name, *holds));
+        let promises = properties::PROMISES
+            .iter()
+            .map(|(name, holds)| Property::always(name, *holds));
         let cases = properties::cases(self.guarded).into_iter();
-        promises.chain(cases.map(|(name, is_so)| Property::sometimes(name, is_so))).collect()
+        promises
+            .chain(cases.map(|(name, is_so)| Property::sometimes(name, is_so)))
+            .collect()
     }
 }
 
@@ -111,14 +117,22 @@ impl Protocol {
 
     fn actions_of_call(&self, state: &State, call: usize, actions: &mut Vec<Action>) {
         let is_free = state.lock.is_none_or(|holder| holder == Holder::Call(call));
-        let waits = |action| if is_free { action } else { Action::GiveUp(call) };
+        let waits = |action| {
+            if is_free {
+                action
+            } else {
+                Action::GiveUp(call)
+            }
+        };
         match state.calls[call] {
             Phase::Unsent | Phase::Ended(_) => return,
             Phase::Loading(_) => actions.push(Action::Load(call)),
             Phase::Inserting(_) => actions.push(waits(Action::Insert(call))),
             Phase::Forgetting(_) => actions.push(waits(Action::Forget(call))),
             Phase::Claimed => actions.push(Action::Execute(call)),
-            Phase::Executed(_) if self.has(Flaw::CommitsBeforeTheReply) => actions.push(Action::Commit(call)),
+            Phase::Executed(_) if self.has(Flaw::CommitsBeforeTheReply) => {
+                actions.push(Action::Commit(call))
+            }
             Phase::Executed(_) | Phase::Unrecorded(_) => actions.push(Action::Record(call)),
             Phase::Recorded(_) => actions.push(Action::Commit(call)),
             Phase::Answering(_) => {
@@ -147,7 +161,9 @@ impl Protocol {
     }
 
     fn insert(&self, state: &mut State, call: usize) -> Option<()> {
-        let Phase::Inserting(tries) = state.calls[call] else { return None };
+        let Phase::Inserting(tries) = state.calls[call] else {
+            return None;
+        };
         state.calls[call] = match state.claim {
             Some(_) => Phase::Loading(tries),
             None if self.has(Flaw::LooksThenInserts) => Phase::Claimed,
@@ -160,9 +176,13 @@ impl Protocol {
     }
 
     fn load(&self, state: &mut State, call: usize) -> Option<()> {
-        let Phase::Loading(tries) = state.calls[call] else { return None };
+        let Phase::Loading(tries) = state.calls[call] else {
+            return None;
+        };
         state.calls[call] = match state.claim.zip(state.result) {
-            Some((body, result)) if result.age != Age::Forgotten => Phase::Answering(self.received(call, body, result)),
+            Some((body, result)) if result.age != Age::Forgotten => {
+                Phase::Answering(self.received(call, body, result))
+            }
             _ if tries > 1 => Phase::Forgetting(tries - 1),
             _ => Phase::Answering(Received::Bug),
         };
@@ -178,7 +198,13 @@ impl Protocol {
         if is_expired || !result.has_body {
             return Received::Expired;
         }
-        Received::Replay(Execution { by: result.by, outcome: result.outcome }, result.age)
+        Received::Replay(
+            Execution {
+                by: result.by,
+                outcome: result.outcome,
+            },
+            result.age,
+        )
     }
 
     fn execute(&self, state: &mut State, call: usize) {
@@ -196,7 +222,9 @@ impl Protocol {
     }
 
     fn commit(&self, state: &mut State, call: usize) -> Option<()> {
-        let (Phase::Executed(outcome) | Phase::Recorded(outcome)) = state.calls[call] else { return None };
+        let (Phase::Executed(outcome) | Phase::Recorded(outcome)) = state.calls[call] else {
+            return None;
+        };
         let body = self.calls[call].body;
         state.claim = Some(body);
         state.orders[body as usize] += u8::from(outcome == Outcome::Made);
@@ -248,14 +276,28 @@ impl State {
 
     fn save_reply(&mut self, call: usize, outcome: Outcome) {
         // An order goes on to the ERP; a rejection is final at once.
-        let age = if outcome == Outcome::Made { Age::Open } else { Age::Fresh };
-        self.result = Some(Recorded { by: call, outcome, age, has_body: true });
+        let age = if outcome == Outcome::Made {
+            Age::Open
+        } else {
+            Age::Fresh
+        };
+        self.result = Some(Recorded {
+            by: call,
+            outcome,
+            age,
+            has_body: true,
+        });
         self.calls[call] = Phase::Answering(Received::First(Execution { by: call, outcome }));
     }
 
     fn forget(&mut self, call: usize) -> Option<()> {
-        let Phase::Forgetting(tries) = self.calls[call] else { return None };
-        if self.result.is_some_and(|result| result.age == Age::Forgotten) {
+        let Phase::Forgetting(tries) = self.calls[call] else {
+            return None;
+        };
+        if self
+            .result
+            .is_some_and(|result| result.age == Age::Forgotten)
+        {
             (self.claim, self.result) = (None, None);
         }
         self.calls[call] = Phase::Inserting(tries);

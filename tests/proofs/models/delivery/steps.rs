@@ -3,8 +3,8 @@
 use stateright::{Model, Property};
 
 use super::{
-    Action, BUDGET, Erp, Flaw, Lease, Message, Order, Outcome, Place, Protocol, Relay, Report, Request, Since, State,
-    Uncertainty, Verification, properties,
+    Action, BUDGET, Erp, Flaw, Lease, Message, Order, Outcome, Place, Protocol, Relay, Report,
+    Request, Since, State, Uncertainty, Verification, properties,
 };
 
 /// A relay that dies in the middle; with one that is late that is enough for a takeover of a
@@ -19,7 +19,10 @@ impl Model for Protocol {
 
     fn init_states(&self) -> Vec<State> {
         // In the other modes an operator's retry only resets the retry budget.
-        let retries = u8::from(matches!(self.verification, Verification::LookupAndWait | Verification::Manual));
+        let retries = u8::from(matches!(
+            self.verification,
+            Verification::LookupAndWait | Verification::Manual
+        ));
         // An ERP that deduplicates by message id always gives the same response.
         let changes = u8::from(self.verification != Verification::Resend);
         let state = |takes_it| State {
@@ -33,7 +36,13 @@ impl Model for Protocol {
             },
             order: Order::Accepted,
             relays: [Relay::Idle; 2],
-            erp: Erp { takes_it, changes, orders: 0, cancelled: false, requests: Vec::new() },
+            erp: Erp {
+                takes_it,
+                changes,
+                orders: 0,
+                cancelled: false,
+                requests: Vec::new(),
+            },
             crashes: CRASHES,
             delays: DELAYS,
             retries,
@@ -46,8 +55,15 @@ impl Model for Protocol {
         for number in 0..state.relays.len() {
             self.actions_of_relay(state, number, actions);
         }
-        let undecided = state.erp.requests.iter().filter(|request| request.answer.is_none());
-        actions.extend(undecided.flat_map(|request| [Action::Decide(request.token), Action::Lose(request.token)]));
+        let undecided = state
+            .erp
+            .requests
+            .iter()
+            .filter(|request| request.answer.is_none());
+        actions.extend(
+            undecided
+                .flat_map(|request| [Action::Decide(request.token), Action::Lose(request.token)]),
+        );
         if state.erp.changes > 0 && !state.erp.requests.is_empty() {
             actions.push(Action::ErpChanges);
         }
@@ -55,7 +71,12 @@ impl Model for Protocol {
         if state.message.place == Place::Leased && !state.message.lease_is_over && may_end {
             actions.push(Action::LeaseEnds);
         }
-        if state.message.unknown == Some(Since { window_is_over: false }) && !state.erp.works_on_what_is_old() {
+        if state.message.unknown
+            == Some(Since {
+                window_is_over: false,
+            })
+            && !state.erp.works_on_what_is_old()
+        {
             actions.push(Action::WindowEnds);
         }
         match state.order {
@@ -77,7 +98,9 @@ impl Model for Protocol {
             Action::Verify(relay) => self.verify(&mut next, relay),
             Action::LookFails(relay) => next.report(relay, Outcome::Unknown, Uncertainty::Kept),
             Action::DoNotSend(relay) => {
-                let Relay::MaySend(_, absent) = next.relays[relay] else { return None };
+                let Relay::MaySend(_, absent) = next.relays[relay] else {
+                    return None;
+                };
                 next.report(relay, Outcome::NotDelivered, absent);
             }
             Action::Send(relay) => next.send(relay)?,
@@ -86,7 +109,11 @@ impl Model for Protocol {
             Action::Settle(relay) => self.settle(&mut next, relay)?,
             Action::Crash(relay) => next.crash(relay),
             Action::LeaseEnds => next.end_lease(),
-            Action::WindowEnds => next.message.unknown = Some(Since { window_is_over: true }),
+            Action::WindowEnds => {
+                next.message.unknown = Some(Since {
+                    window_is_over: true,
+                })
+            }
             Action::Decide(token) => self.decide(&mut next, token)?,
             Action::ErpChanges => {
                 next.erp.changes -= 1;
@@ -97,8 +124,12 @@ impl Model for Protocol {
             Action::CancelAtErp(agrees) => next.cancel_at_erp(agrees),
             Action::Retry => {
                 next.retries -= 1;
-                next.message =
-                    Message { place: Place::Waiting, counted_attempts: 0, resend_requested: true, ..next.message };
+                next.message = Message {
+                    place: Place::Waiting,
+                    counted_attempts: 0,
+                    resend_requested: true,
+                    ..next.message
+                };
             }
             Action::ResolveDelivered => next.apply(Place::Delivered),
             Action::Abandon => next.apply(Place::Abandoned),
@@ -148,7 +179,11 @@ impl Protocol {
             }
             Relay::Asking(lease, _) => {
                 actions.push(Action::TimeOut(number));
-                if state.erp.request(lease.token).is_some_and(|request| request.answer.is_some()) {
+                if state
+                    .erp
+                    .request(lease.token)
+                    .is_some_and(|request| request.answer.is_some())
+                {
                     actions.push(Action::Hear(number));
                 }
             }
@@ -167,14 +202,18 @@ impl Protocol {
         if state.erp.is_surely_absent() {
             actions.push(Action::Abandon);
         }
-        if state.retries > 0 && (self.verification != Verification::Manual || state.erp.is_surely_absent()) {
+        if state.retries > 0
+            && (self.verification != Verification::Manual || state.erp.is_surely_absent())
+        {
             actions.push(Action::Retry);
         }
     }
 
     fn looks(&self) -> bool {
         match self.verification {
-            Verification::LookupThenSend | Verification::LookupAndWait => !self.has(Flaw::SendsUnverified),
+            Verification::LookupThenSend | Verification::LookupAndWait => {
+                !self.has(Flaw::SendsUnverified)
+            }
             Verification::Resend | Verification::Manual => false,
         }
     }
@@ -185,7 +224,9 @@ impl Protocol {
             // What a lost relay did until its lease ended is not known.
             let takes_old = self.has(Flaw::TakeoverKeepsOldWindow) && message.unknown.is_some();
             if !takes_old && !self.has(Flaw::TakeoverAssumesNotSent) {
-                message.unknown = Some(Since { window_is_over: false });
+                message.unknown = Some(Since {
+                    window_is_over: false,
+                });
                 for request in &mut state.erp.requests {
                     request.before_unknown = request.before_lease_end;
                 }
@@ -195,18 +236,31 @@ impl Protocol {
         message.place = Place::Leased;
         message.token += 1;
         message.lease_is_over = false;
-        let Message { token, unknown, resend_requested, counted_attempts, .. } = *message;
+        let Message {
+            token,
+            unknown,
+            resend_requested,
+            counted_attempts,
+            ..
+        } = *message;
         if !self.has(Flaw::PermissionStays) {
             message.resend_requested = false;
         }
         for request in &mut state.erp.requests {
             request.before_lease_end = true;
         }
-        state.relays[relay] = Relay::Leased(Lease { token, unknown, resend_requested, counted_attempts });
+        state.relays[relay] = Relay::Leased(Lease {
+            token,
+            unknown,
+            resend_requested,
+            counted_attempts,
+        });
     }
 
     fn verify(&self, state: &mut State, relay: usize) {
-        let Relay::Leased(lease) = state.relays[relay] else { return };
+        let Relay::Leased(lease) = state.relays[relay] else {
+            return;
+        };
         let Some(since) = lease.unknown.filter(|_| !self.has(Flaw::SendsUnverified)) else {
             state.relays[relay] = Relay::MaySend(lease, Uncertainty::None);
             return;
@@ -220,7 +274,9 @@ impl Protocol {
             }
             Verification::Manual => state.report(relay, Outcome::Manual, Uncertainty::Kept),
             _ if is_found => state.report(relay, Outcome::Taken, Uncertainty::None),
-            Verification::LookupThenSend => state.relays[relay] = Relay::MaySend(lease, Uncertainty::Kept),
+            Verification::LookupThenSend => {
+                state.relays[relay] = Relay::MaySend(lease, Uncertainty::Kept)
+            }
             Verification::LookupAndWait if absence_counts => {
                 state.relays[relay] = Relay::MaySend(lease, Uncertainty::None);
             }
@@ -229,10 +285,15 @@ impl Protocol {
     }
 
     fn hear(&self, state: &mut State, relay: usize) -> Option<()> {
-        let Relay::Asking(lease, _) = state.relays[relay] else { return None };
+        let Relay::Asking(lease, _) = state.relays[relay] else {
+            return None;
+        };
         let outcome = state.erp.request(lease.token)?.answer?;
         let another_may_come = self.verification == Verification::LookupThenSend
-            && lease.unknown == Some(Since { window_is_over: false })
+            && lease.unknown
+                == Some(Since {
+                    window_is_over: false,
+                })
             && !self.has(Flaw::RejectionIsFinal);
         if outcome == Outcome::Rejected && another_may_come {
             state.report(relay, Outcome::Unknown, Uncertainty::Kept);
@@ -243,26 +304,44 @@ impl Protocol {
     }
 
     fn time_out(&self, state: &mut State, relay: usize) -> Option<()> {
-        let Relay::Asking(..) = state.relays[relay] else { return None };
+        let Relay::Asking(..) = state.relays[relay] else {
+            return None;
+        };
         let ask = self.verification == Verification::Manual;
-        let outcome = if ask { Outcome::Manual } else { Outcome::Unknown };
+        let outcome = if ask {
+            Outcome::Manual
+        } else {
+            Outcome::Unknown
+        };
         state.report(relay, outcome, Uncertainty::Raised);
         Some(())
     }
 
     fn decide(&self, state: &mut State, token: u8) -> Option<()> {
         let erp = &mut state.erp;
-        let makes_a_second = matches!(self.verification, Verification::LookupAndWait | Verification::Manual);
-        let outcome = if erp.takes_it { Outcome::Taken } else { Outcome::Rejected };
+        let makes_a_second = matches!(
+            self.verification,
+            Verification::LookupAndWait | Verification::Manual
+        );
+        let outcome = if erp.takes_it {
+            Outcome::Taken
+        } else {
+            Outcome::Rejected
+        };
         if erp.takes_it && (erp.orders == 0 || makes_a_second) {
             erp.orders += 1;
         }
-        erp.requests.iter_mut().find(|request| request.token == token)?.answer = Some(outcome);
+        erp.requests
+            .iter_mut()
+            .find(|request| request.token == token)?
+            .answer = Some(outcome);
         Some(())
     }
 
     fn settle(&self, state: &mut State, relay: usize) -> Option<()> {
-        let Relay::Reporting(lease, report) = state.relays[relay] else { return None };
+        let Relay::Reporting(lease, report) = state.relays[relay] else {
+            return None;
+        };
         state.relays[relay] = Relay::Idle;
         let message = &mut state.message;
         let holds_it = message.place == Place::Leased && message.token == lease.token;
@@ -272,10 +351,16 @@ impl Protocol {
         message.unknown = match report.unknown {
             Uncertainty::None => None,
             Uncertainty::Kept => lease.unknown,
-            Uncertainty::Raised => Some(Since { window_is_over: false }),
+            Uncertainty::Raised => Some(Since {
+                window_is_over: false,
+            }),
         };
         if report.unknown == Uncertainty::Raised {
-            state.erp.requests.iter_mut().for_each(|request| request.before_unknown = true);
+            state
+                .erp
+                .requests
+                .iter_mut()
+                .for_each(|request| request.before_unknown = true);
         }
         message.resend_requested = false;
         match report.outcome {
@@ -284,7 +369,11 @@ impl Protocol {
             Outcome::Manual => message.place = Place::DeadLetter,
             Outcome::NotDelivered | Outcome::Unknown => {
                 message.counted_attempts = lease.counted_attempts + 1;
-                message.place = if message.counted_attempts < BUDGET { Place::Waiting } else { Place::DeadLetter };
+                message.place = if message.counted_attempts < BUDGET {
+                    Place::Waiting
+                } else {
+                    Place::DeadLetter
+                };
             }
         }
         Some(())
@@ -303,14 +392,23 @@ impl Protocol {
 
 impl State {
     fn report(&mut self, relay: usize, outcome: Outcome, unknown: Uncertainty) {
-        if let Relay::Leased(lease) | Relay::MaySend(lease, _) | Relay::Asking(lease, _) = self.relays[relay] {
+        if let Relay::Leased(lease) | Relay::MaySend(lease, _) | Relay::Asking(lease, _) =
+            self.relays[relay]
+        {
             self.relays[relay] = Relay::Reporting(lease, Report { outcome, unknown });
         }
     }
 
     fn send(&mut self, relay: usize) -> Option<()> {
-        let Relay::MaySend(lease, absent) = self.relays[relay] else { return None };
-        let request = Request { token: lease.token, answer: None, before_unknown: false, before_lease_end: false };
+        let Relay::MaySend(lease, absent) = self.relays[relay] else {
+            return None;
+        };
+        let request = Request {
+            token: lease.token,
+            answer: None,
+            before_unknown: false,
+            before_lease_end: false,
+        };
         self.erp.requests.push(request);
         self.erp.requests.sort_by_key(|request| request.token);
         self.relays[relay] = Relay::Asking(lease, absent);
@@ -327,7 +425,10 @@ impl State {
             self.delays -= 1;
         }
         self.message.lease_is_over = true;
-        self.erp.requests.iter_mut().for_each(|request| request.before_lease_end = true);
+        self.erp
+            .requests
+            .iter_mut()
+            .for_each(|request| request.before_lease_end = true);
     }
 
     /// `outbox::transition::apply`.
@@ -343,6 +444,10 @@ impl State {
 
     fn cancel_at_erp(&mut self, agrees: bool) {
         self.erp.cancelled = agrees;
-        self.order = if agrees { Order::Cancelled } else { Order::Confirmed };
+        self.order = if agrees {
+            Order::Cancelled
+        } else {
+            Order::Confirmed
+        };
     }
 }

@@ -42,10 +42,16 @@ impl Document {
 pub fn read_journal(path: &Path) -> Vec<Document> {
     let parse = |line: &str| {
         let mut fields = line.split('\t').map(str::to_owned);
-        Some(Document { kind: fields.next()?, reference: fields.next()?, key: fields.next()? })
+        Some(Document {
+            kind: fields.next()?,
+            reference: fields.next()?,
+            key: fields.next()?,
+        })
     };
     let text = fs::read_to_string(path).unwrap_or_default();
-    text.lines().map(|line| parse(line).unwrap_or_else(|| panic!("{line:?} is not a document"))).collect()
+    text.lines()
+        .map(|line| parse(line).unwrap_or_else(|| panic!("{line:?} is not a document")))
+        .collect()
 }
 
 #[derive(Default)]
@@ -67,14 +73,28 @@ impl Ledger {
         let documents = read_journal(path);
         let orders = documents.iter().filter(|document| document.is_order());
         let orders = orders.map(|order| order.reference.clone()).collect();
-        let journal = File::options().create(true).append(true).open(path).expect("the journal is writable");
-        Self { deduplication, orders, documents, journal: Some(journal), ..Self::default() }
+        let journal = File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .expect("the journal is writable");
+        Self {
+            deduplication,
+            orders,
+            documents,
+            journal: Some(journal),
+            ..Self::default()
+        }
     }
 
     /// Forgets an order and the keys of its messages. Other orders keep their numbers.
     pub(super) fn lose(&mut self, reference: &str) {
-        self.orders.iter_mut().filter(|order| *order == reference).for_each(String::clear);
-        self.documents.retain(|document| document.reference != reference);
+        self.orders
+            .iter_mut()
+            .filter(|order| *order == reference)
+            .for_each(String::clear);
+        self.documents
+            .retain(|document| document.reference != reference);
     }
 
     /// Responds to a lookup: by order reference as an ERP does, or by message id as a shop does.
@@ -91,9 +111,14 @@ impl Ledger {
     /// Executes a message, unless it is a duplicate, and returns the response.
     pub(super) fn accept(&mut self, request: &Request) -> String {
         let message: Value = serde_json::from_str(&request.body).expect("a webhook is JSON");
-        let reference = message["shipment"]["externalShipmentId"].as_str().or(message["reference"].as_str());
+        let reference = message["shipment"]["externalShipmentId"]
+            .as_str()
+            .or(message["reference"].as_str());
         let document = Document {
-            kind: message["type"].as_str().expect("every message has a type").to_owned(),
+            kind: message["type"]
+                .as_str()
+                .expect("every message has a type")
+                .to_owned(),
             reference: reference.expect("every message has a reference").to_owned(),
             key: request.header("idempotency-key").to_owned(),
         };
@@ -102,20 +127,33 @@ impl Ledger {
         }
         if self.deduplication == Deduplication::KeyAndReference
             && document.is_order()
-            && let Some(index) = self.orders.iter().position(|order| *order == document.reference)
+            && let Some(index) = self
+                .orders
+                .iter()
+                .position(|order| *order == document.reference)
         {
             return http_response(409, "", &order_body(index));
         }
-        let body = if document.is_order() { order_body(self.orders.len()) } else { DOCUMENT_BODY.to_owned() };
+        let body = if document.is_order() {
+            order_body(self.orders.len())
+        } else {
+            DOCUMENT_BODY.to_owned()
+        };
         self.store(document, &message);
         http_response(200, "", &body)
     }
 
     fn store(&mut self, document: Document, message: &Value) {
-        let Document { kind, reference, key } = &document;
+        let Document {
+            kind,
+            reference,
+            key,
+        } = &document;
         if let Some(journal) = &mut self.journal {
             // A single write, so that a kill leaves the whole line or nothing.
-            journal.write_all(format!("{kind}\t{reference}\t{key}\n").as_bytes()).expect("the journal is writable");
+            journal
+                .write_all(format!("{kind}\t{reference}\t{key}\n").as_bytes())
+                .expect("the journal is writable");
         }
         match kind.as_str() {
             "order.cancelled" => self.cancelled.push(reference.clone()),

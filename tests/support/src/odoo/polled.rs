@@ -8,21 +8,34 @@ impl Odoo {
     pub(super) fn read_nested(&mut self, model: &str, domain: &Value) -> Value {
         let records: Vec<Value> = match (model, domain[0][2].as_array()) {
             ("account.move", _) => {
-                let ours = self.credit_notes.iter().filter(|note| note["state"] != "cancel").map(credit_note);
+                let ours = self
+                    .credit_notes
+                    .iter()
+                    .filter(|note| note["state"] != "cancel")
+                    .map(credit_note);
                 self.documents.iter().cloned().chain(ours).collect()
             }
             ("account.payment", _) => self.payments.iter().map(payment).collect(),
             (_, Some(references)) => {
                 let sales = self.orders.iter().map(|order| self.sale(order));
-                sales.filter(|sale| references.contains(&sale["origin"])).collect()
+                sales
+                    .filter(|sale| references.contains(&sale["origin"]))
+                    .collect()
             }
             _ if self.pages_left == Some(0) => return json!("too many requests"),
             _ => {
                 self.pages_left = self.pages_left.map(|left| left - 1);
                 let after = domain[0][2].as_u64();
                 let since = text(&domain[3][2]);
-                let is_wanted = |sale: &&Value| sale["id"].as_u64() > after && text(&sale["write_date"]) >= since;
-                self.changed.iter().filter(is_wanted).take(10).cloned().collect()
+                let is_wanted = |sale: &&Value| {
+                    sale["id"].as_u64() > after && text(&sale["write_date"]) >= since
+                };
+                self.changed
+                    .iter()
+                    .filter(is_wanted)
+                    .take(10)
+                    .cloned()
+                    .collect()
             }
         };
         json!({ "records": records })
@@ -35,13 +48,17 @@ impl Odoo {
         let products = self.search("product.product", &json!([]));
         let line = |(id, sent): (u32, &Value)| {
             let mut all = products.as_array().into_iter().flatten();
-            let product = all.find(|product| product["id"] == number(&sent["order_line/product_id/.id"]));
+            let product =
+                all.find(|product| product["id"] == number(&sent["order_line/product_id/.id"]));
             json!({"id": id, "product_uom_qty": number(&sent["order_line/product_uom_qty"]),
                 "product_id": {"default_code": product.map(|product| &product["default_code"]), "type": "consu"}})
         };
         let mut sale = order.clone();
         sale["origin"] = order["sent"][0]["origin"].clone();
-        sale["order_line"] = (1..).zip(order["sent"][1].as_array().into_iter().flatten()).map(line).collect();
+        sale["order_line"] = (1..)
+            .zip(order["sent"][1].as_array().into_iter().flatten())
+            .map(line)
+            .collect();
         sale
     }
 }

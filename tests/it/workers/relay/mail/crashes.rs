@@ -23,10 +23,18 @@ fn start(world: &World) -> Process {
 }
 
 /// After a crash the lease expires, and the next relay leaves the mail to an operator.
-async fn the_next_relay_dead_letters_it(world: &World, shop: &Caller, message_id: &str, operation_id: &str) {
+async fn the_next_relay_dead_letters_it(
+    world: &World,
+    shop: &Caller,
+    message_id: &str,
+    operation_id: &str,
+) {
     end_leases(world);
     ManualRelay::new(world, &[]).drain(world).await;
-    assert_eq!(stands(shop, message_id, operation_id).await, ("unresolved".into(), "unresolved".into()));
+    assert_eq!(
+        stands(shop, message_id, operation_id).await,
+        ("unresolved".into(), "unresolved".into())
+    );
 }
 
 on_either_database! {

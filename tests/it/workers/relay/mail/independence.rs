@@ -10,7 +10,11 @@ use support::smtp::{FakeSmtp, Phase, Step};
 use support::world::{TENANT, World, on_either_database};
 
 async fn order_status(shop: &Caller, order_id: &str) -> Value {
-    shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json()["status"].clone()
+    shop.get(&format!("/v1/orders/{order_id}"))
+        .await
+        .expect(200)
+        .json()["status"]
+        .clone()
 }
 
 /// A tenant with both channels.

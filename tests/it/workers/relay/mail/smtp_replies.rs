@@ -16,7 +16,10 @@ use support::world::{World, on_either_database};
 fn mailer(url: &str, allow_private: bool) -> Result<Mailer, Failure> {
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
     let options = json!({"from": FROM, "user": "shop"}).to_string();
-    let connection = Connection { options, ..remote("acme", Destination::Mail, "smtp", url) };
+    let connection = Connection {
+        options,
+        ..remote("acme", Destination::Mail, "smtp", url)
+    };
     Mailers::new(secrets, allow_private).open(&connection)
 }
 
@@ -29,7 +32,13 @@ fn email(address: &str) -> Email {
 }
 
 async fn send(mailer: &Mailer, timeout: Duration) -> Result<Receipt, Failure> {
-    mailer.send(&email("jana@customer.example"), Instant::now() + timeout, || ()).await
+    mailer
+        .send(
+            &email("jana@customer.example"),
+            Instant::now() + timeout,
+            || (),
+        )
+        .await
 }
 
 fn meaning(sent: &Result<Receipt, Failure>) -> &'static str {
@@ -47,36 +56,105 @@ async fn smtp_replies_are_classified() {
     let steps = [
         (Step::Accept, "delivered"),
         (Step::Reply(Phase::Greeting, "421 busy"), "unavailable"),
-        (Step::Reply(Phase::Greeting, "554 not for you"), "misconfigured"),
+        (
+            Step::Reply(Phase::Greeting, "554 not for you"),
+            "misconfigured",
+        ),
         (Step::Cut(Phase::Greeting), "not_delivered"),
         (Step::Hang(Phase::Greeting), "not_delivered"),
-        (Step::Reply(Phase::Login, "535 wrong password"), "misconfigured"),
+        (
+            Step::Reply(Phase::Login, "535 wrong password"),
+            "misconfigured",
+        ),
         (Step::Reply(Phase::Login, "454 later"), "unavailable"),
         (Step::Cut(Phase::Login), "not_delivered"),
-        (Step::Reply(Phase::Sender, "550 not your address"), "misconfigured"),
+        (
+            Step::Reply(Phase::Sender, "550 not your address"),
+            "misconfigured",
+        ),
         (Step::Reply(Phase::Sender, "451 later"), "unavailable"),
-        (Step::Reply(Phase::Recipient, "450 greylisted"), "unavailable"),
+        (
+            Step::Reply(Phase::Recipient, "450 greylisted"),
+            "unavailable",
+        ),
         (Step::Reply(Phase::Recipient, "550 no such user"), "refused"),
-        (Step::Reply(Phase::Recipient, "530 log in first"), "misconfigured"),
-        (Step::Reply(Phase::Recipient, "554 5.7.1 relay access denied"), "unavailable"),
-        (Step::Reply(Phase::Recipient, "554 5.7.1 Client host [192.0.2.1] blocked"), "unavailable"),
-        (Step::Reply(Phase::Content, "550 5.4.5 daily quota exceeded"), "unavailable"),
-        (Step::Reply(Phase::Content, "554 Throttling failure: Maximum sending rate exceeded"), "unavailable"),
-        (Step::Reply(Phase::Recipient, "554 5.7.1 Recipient address rejected"), "refused"),
-        (Step::Reply(Phase::Recipient, "550 Sender verify failed"), "unavailable"),
-        (Step::Reply(Phase::Recipient, "554 5.7.1 Recipient address rejected: Quota Exceeded"), "unavailable"),
-        (Step::Reply(Phase::Recipient, "552 5.3.1 full"), "unavailable"),
-        (Step::Reply(Phase::Content, "554 5.3.0 Error: queue file write error"), "unavailable"),
+        (
+            Step::Reply(Phase::Recipient, "530 log in first"),
+            "misconfigured",
+        ),
+        (
+            Step::Reply(Phase::Recipient, "554 5.7.1 relay access denied"),
+            "unavailable",
+        ),
+        (
+            Step::Reply(
+                Phase::Recipient,
+                "554 5.7.1 Client host [192.0.2.1] blocked",
+            ),
+            "unavailable",
+        ),
+        (
+            Step::Reply(Phase::Content, "550 5.4.5 daily quota exceeded"),
+            "unavailable",
+        ),
+        (
+            Step::Reply(
+                Phase::Content,
+                "554 Throttling failure: Maximum sending rate exceeded",
+            ),
+            "unavailable",
+        ),
+        (
+            Step::Reply(Phase::Recipient, "554 5.7.1 Recipient address rejected"),
+            "refused",
+        ),
+        (
+            Step::Reply(Phase::Recipient, "550 Sender verify failed"),
+            "unavailable",
+        ),
+        (
+            Step::Reply(
+                Phase::Recipient,
+                "554 5.7.1 Recipient address rejected: Quota Exceeded",
+            ),
+            "unavailable",
+        ),
+        (
+            Step::Reply(Phase::Recipient, "552 5.3.1 full"),
+            "unavailable",
+        ),
+        (
+            Step::Reply(Phase::Content, "554 5.3.0 Error: queue file write error"),
+            "unavailable",
+        ),
         (Step::Reply(Phase::Content, "552 5.3.4 too big"), "refused"),
-        (Step::Reply(Phase::Recipient, "552 5.2.2 Mailbox is over quota"), "refused"),
-        (Step::Reply(Phase::Recipient, "550 5.1.1 User unknown in relay recipient table"), "refused"),
-        (Step::Reply(Phase::Recipient, "550 Outgoing mail has been suspended"), "unavailable"),
-        (Step::Reply(Phase::Content, "554 5.7.1 Message rejected by policy"), "refused"),
+        (
+            Step::Reply(Phase::Recipient, "552 5.2.2 Mailbox is over quota"),
+            "refused",
+        ),
+        (
+            Step::Reply(
+                Phase::Recipient,
+                "550 5.1.1 User unknown in relay recipient table",
+            ),
+            "refused",
+        ),
+        (
+            Step::Reply(Phase::Recipient, "550 Outgoing mail has been suspended"),
+            "unavailable",
+        ),
+        (
+            Step::Reply(Phase::Content, "554 5.7.1 Message rejected by policy"),
+            "refused",
+        ),
         (Step::Cut(Phase::Recipient), "not_delivered"),
         (Step::Hang(Phase::Recipient), "not_delivered"),
         (Step::Reply(Phase::Data, "451 later"), "unavailable"),
         (Step::Reply(Phase::Data, "554 no"), "unavailable"),
-        (Step::Reply(Phase::Data, "554 no valid recipients"), "refused"),
+        (
+            Step::Reply(Phase::Data, "554 no valid recipients"),
+            "refused",
+        ),
         (Step::Reply(Phase::Data, "250 ok"), "not_delivered"),
         (Step::Cut(Phase::Data), "not_delivered"),
         (Step::Reply(Phase::Content, "452 disk full"), "unavailable"),
@@ -97,7 +175,11 @@ async fn smtp_replies_are_classified() {
         };
         let sent = send(&mailer, timeout).await;
         assert_eq!(meaning(&sent), means, "{step:?}: {sent:?}");
-        assert_eq!(server.conversations(), number, "{step:?}: each was one conversation");
+        assert_eq!(
+            server.conversations(),
+            number,
+            "{step:?}: each was one conversation"
+        );
     }
     let gone = server.url();
     drop(server);
@@ -109,12 +191,26 @@ async fn smtp_replies_are_classified() {
 async fn quota_and_starttls_errors_are_not_login_failures() {
     let server = FakeSmtp::start();
     let mailer = mailer(&server.url(), true).expect("it is well configured");
-    server.script(&[Step::Reply(Phase::Sender, "550 5.4.5 Daily user sending quota exceeded")]);
-    assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unreachable(_))));
+    server.script(&[Step::Reply(
+        Phase::Sender,
+        "550 5.4.5 Daily user sending quota exceeded",
+    )]);
+    assert!(matches!(
+        send(&mailer, LONG).await,
+        Err(Failure::Unreachable(_))
+    ));
     server.script(&[Step::Reply(Phase::Encryption, "502 no certificate")]);
-    assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unreachable(said)) if said.contains("502")));
-    server.script(&[Step::Reply(Phase::Login, "535 rate limit of wrong passwords")]);
-    assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unauthorized(_))));
+    assert!(
+        matches!(send(&mailer, LONG).await, Err(Failure::Unreachable(said)) if said.contains("502"))
+    );
+    server.script(&[Step::Reply(
+        Phase::Login,
+        "535 rate limit of wrong passwords",
+    )]);
+    assert!(matches!(
+        send(&mailer, LONG).await,
+        Err(Failure::Unauthorized(_))
+    ));
 }
 
 #[actix_web::test]
@@ -132,21 +228,51 @@ async fn endless_reply_closes_the_connection() {
         assert_eq!(meaning(&sent), means, "{moment:?}: {sent:?}");
     }
     // Far more fits into the buffers of four connections than the service takes.
-    assert!((1..64 * 1024 * 1024).contains(&server.flooded()), "{} bytes", server.flooded());
+    assert!(
+        (1..64 * 1024 * 1024).contains(&server.flooded()),
+        "{} bytes",
+        server.flooded()
+    );
 }
 
 #[actix_web::test]
 async fn recipient_is_redacted_from_replies() {
     let server = FakeSmtp::start();
     let mailer = mailer(&server.url(), true).expect("it is well configured");
-    server.script(&[Step::Reply(Phase::Recipient, "550 5.1.1 <jana@customer.example> is nobody")]);
-    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not rejected") };
-    assert_eq!(words, "the mail server replied 550: 5.1.1 <the recipient> is nobody");
-    server.script(&[Step::Reply(Phase::Recipient, "550 5.1.1 <JANA@Customer.Example> is nobody")]);
-    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not rejected") };
-    assert_eq!(words, "the mail server replied 550: 5.1.1 <the recipient> is nobody");
-    let abroad = mailer.send(&email("jürgen@customer.example"), Instant::now() + LONG, || ()).await;
-    assert_eq!(meaning(&abroad), "refused", "the server takes ASCII only: {abroad:?}");
+    server.script(&[Step::Reply(
+        Phase::Recipient,
+        "550 5.1.1 <jana@customer.example> is nobody",
+    )]);
+    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else {
+        panic!("it was not rejected")
+    };
+    assert_eq!(
+        words,
+        "the mail server replied 550: 5.1.1 <the recipient> is nobody"
+    );
+    server.script(&[Step::Reply(
+        Phase::Recipient,
+        "550 5.1.1 <JANA@Customer.Example> is nobody",
+    )]);
+    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else {
+        panic!("it was not rejected")
+    };
+    assert_eq!(
+        words,
+        "the mail server replied 550: 5.1.1 <the recipient> is nobody"
+    );
+    let abroad = mailer
+        .send(
+            &email("jürgen@customer.example"),
+            Instant::now() + LONG,
+            || (),
+        )
+        .await;
+    assert_eq!(
+        meaning(&abroad),
+        "refused",
+        "the server takes ASCII only: {abroad:?}"
+    );
     assert_eq!(server.mails().len(), 0);
 }
 
@@ -154,7 +280,9 @@ async fn recipient_is_redacted_from_replies() {
 async fn international_domain_is_sent_in_ascii() {
     let server = FakeSmtp::start();
     let mailer = mailer(&server.url(), true).expect("it is well configured");
-    let sent = mailer.send(&email("jana@müller.example"), Instant::now() + LONG, || ()).await;
+    let sent = mailer
+        .send(&email("jana@müller.example"), Instant::now() + LONG, || ())
+        .await;
     assert_eq!(meaning(&sent), "delivered", "{sent:?}");
     assert_eq!(server.mails()[0].recipients, ["jana@xn--mller-kva.example"]);
 }
@@ -166,7 +294,10 @@ async fn ssrf_and_encryption_rules_are_enforced() {
     // A server that speaks no TLS, where TLS is wanted from the first byte.
     let wrapped = mailer(&plain.replace("smtp:", "smtps:"), true).expect("it is well configured");
     let rejected = send(&wrapped, LONG).await;
-    assert!(matches!(&rejected, Err(Failure::Unreachable(said)) if said.contains("TLS")), "{rejected:?}");
+    assert!(
+        matches!(&rejected, Err(Failure::Unreachable(said)) if said.contains("TLS")),
+        "{rejected:?}"
+    );
     let before = server.conversations();
     for (url, words) in [
         (plain.as_str(), "in a private network"),

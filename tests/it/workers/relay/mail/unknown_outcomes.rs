@@ -8,18 +8,33 @@ use support::relay::{ManualRelay, SHORT_ERP_TIMEOUT, operation};
 use support::smtp::{FakeSmtp, Phase, Step};
 use support::world::{World, on_either_database};
 
-async fn decide(shop: &Caller, operation_id: &str, what: &str, key: &str, body: &Value) -> Response {
-    shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body).await
+async fn decide(
+    shop: &Caller,
+    operation_id: &str,
+    what: &str,
+    key: &str,
+    body: &Value,
+) -> Response {
+    shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body)
+        .await
 }
 
 /// A mail with an unknown outcome, which only an operator can resolve.
-async fn unresolved(world: &World, server: &FakeSmtp, relay: &ManualRelay, step: Step) -> (Caller, String, String) {
+async fn unresolved(
+    world: &World,
+    server: &FakeSmtp,
+    relay: &ManualRelay,
+    step: Step,
+) -> (Caller, String, String) {
     let shop = shop_with_mail(world, server);
     server.script(&[step]);
     let order_id = order(&shop, "1").await;
     let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
     relay.drain(world).await;
-    assert_eq!(stands(&shop, &message_id, &operation_id).await, ("unresolved".into(), "unresolved".into()));
+    assert_eq!(
+        stands(&shop, &message_id, &operation_id).await,
+        ("unresolved".into(), "unresolved".into())
+    );
     assert_eq!(server.conversations(), 1, "nothing is sent again by itself");
     (shop, message_id, operation_id)
 }

@@ -27,7 +27,9 @@ pub struct Woocommerce {
 /// The parts of the path behind `/orders/`: the order, a list, an entry.
 fn parts(request: &Request) -> Vec<&str> {
     let path = request.path.split('?').next().unwrap_or_default();
-    path.split_once("/orders/").map(|(_, rest)| rest.split('/').collect()).unwrap_or_default()
+    path.split_once("/orders/")
+        .map(|(_, rest)| rest.split('/').collect())
+        .unwrap_or_default()
 }
 
 /// What WordPress makes of the request. A POST to an order or an entry updates it.
@@ -41,14 +43,25 @@ fn method(request: &Request) -> &str {
 
 impl Behaviour for Woocommerce {
     fn name(request: &Request) -> String {
-        format!("{} {}", method(request), parts(request).get(1).unwrap_or(&"order"))
+        format!(
+            "{} {}",
+            method(request),
+            parts(request).get(1).unwrap_or(&"order")
+        )
     }
 
     fn execute(&mut self, request: &Request) -> String {
         if !["GET", "POST"].contains(&request.method.as_str()) {
-            return http_response(405, "content-type: text/html\r\n", "<title>405 Not Allowed</title>");
+            return http_response(
+                405,
+                "content-type: text/html\r\n",
+                "<title>405 Not Allowed</title>",
+            );
         }
-        let (parts, mut body) = (parts(request), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
+        let (parts, mut body) = (
+            parts(request),
+            serde_json::from_str::<Value>(&request.body).unwrap_or_default(),
+        );
         match (parts.is_empty(), self.is_ill) {
             (true, true) => return Self::not_found(),
             (true, false) => return http_response(200, "", &json!([self.order]).to_string()),
@@ -72,8 +85,14 @@ impl Behaviour for Woocommerce {
         let Some(list) = self.lists.get_mut(*name) else {
             return http_response(404, "", r#"{"code":"rest_no_route"}"#);
         };
-        let id = if *name == "shipment-trackings" { "tracking_id" } else { "id" };
-        let place = list.iter().position(|entry| entry[id].as_u64() == parts.get(2).and_then(|id| id.parse().ok()));
+        let id = if *name == "shipment-trackings" {
+            "tracking_id"
+        } else {
+            "id"
+        };
+        let place = list
+            .iter()
+            .position(|entry| entry[id].as_u64() == parts.get(2).and_then(|id| id.parse().ok()));
         let said = match (method(request), place) {
             ("GET", None) => json!(list),
             ("POST", None) => {
@@ -89,16 +108,37 @@ impl Behaviour for Woocommerce {
             ("DELETE", Some(place)) => list.remove(place),
             _ => return Self::rejection(""),
         };
-        let wrapper = if said.is_array() { "fulfillments" } else { "fulfillment" };
-        http_response(200, "", &if self.wraps { json!({ wrapper: said }) } else { said }.to_string())
+        let wrapper = if said.is_array() {
+            "fulfillments"
+        } else {
+            "fulfillment"
+        };
+        http_response(
+            200,
+            "",
+            &if self.wraps {
+                json!({ wrapper: said })
+            } else {
+                said
+            }
+            .to_string(),
+        )
     }
 
     fn rejection(_: &str) -> String {
-        http_response(404, "", r#"{"code":"woocommerce_rest_order_invalid_id","message":"Invalid order ID."}"#)
+        http_response(
+            404,
+            "",
+            r#"{"code":"woocommerce_rest_order_invalid_id","message":"Invalid order ID."}"#,
+        )
     }
 
     fn rejection_with(_: &str, words: &str) -> String {
-        http_response(503, "retry-after: 600\r\n", &format!("<title>{words}</title>"))
+        http_response(
+            503,
+            "retry-after: 600\r\n",
+            &format!("<title>{words}</title>"),
+        )
     }
 
     fn not_found() -> String {
