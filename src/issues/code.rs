@@ -493,7 +493,6 @@ fn sentence(text: &str) -> String {
 }
 
 /// What happened, and what to do. [`Params::detail`] is shown between the two, unless it is an error.
-#[expect(clippy::too_many_lines, reason = "a table with one row for each code")]
 fn template(code: IssueCode) -> (&'static str, &'static str) {
     use IssueCode as C;
     const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to return them.";
