@@ -363,7 +363,7 @@ fn reindex_batch(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> R
     for row in &rows {
         let ledger = ledger::load(db, tenant_id, row)?;
         debts::backfill(db, tenant_id, &row.order_id, &ledger)?;
-        let content = names::of(&ledger.order);
+        let content = names::of(ledger.order());
         let payments = payment::of_order(db, tenant_id, &row.order_id)?
             .into_iter()
             .filter_map(|paid| paid.reference);

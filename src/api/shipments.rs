@@ -223,7 +223,7 @@ pub(super) struct OpenItem {
 pub(super) fn open_items(ledger: &Ledger) -> Vec<OpenItem> {
     let open = ledger
         .goods()
-        .filter(|(_, goods)| ledger.fulfilment == Fulfilment::Partly && !goods.open().is_zero());
+        .filter(|(_, goods)| ledger.fulfilment() == Fulfilment::Partly && !goods.open().is_zero());
     open.map(|(line, goods)| OpenItem {
         line_id: line.line_id.clone(),
         sku: line.sku.clone(),

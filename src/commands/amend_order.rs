@@ -62,7 +62,7 @@ impl Command for AmendOrder {
         order::replace(
             tx.db,
             &row,
-            &new_order(tx, &row.order_id, &update.after().order),
+            &new_order(tx, &row.order_id, update.after().order()),
         )?;
         update.save(tx.db, tx.now)?;
         Ok(order_output(self.order_id, update.status(), has_message))

@@ -147,8 +147,8 @@ impl CreateRefund {
     fn reject_unknown_lines(&self, tx: &mut Tx<'_>, ledger: &Ledger) -> Result<(), CommandError> {
         let mut violations = Violations::default();
         for (index, item) in self.0.items.iter().enumerate() {
-            if ledger.order.line(&item.line_id).is_none()
-                && !ledger.lowered_lines.contains(&item.line_id)
+            if ledger.order().line(&item.line_id).is_none()
+                && !ledger.lowered_lines().contains(&item.line_id)
             {
                 let message = "The order has no line with this lineId.";
                 violations.add(

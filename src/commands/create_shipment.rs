@@ -65,7 +65,7 @@ impl Command for CreateShipment {
         shipment::insert(tx.db, row)?;
         update.save(tx.db, tx.now)?;
         let message = ShopMessage::Shipped {
-            fulfilment: update.after().fulfilment,
+            fulfilment: update.after().fulfilment(),
             shipment,
         };
         let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
@@ -142,13 +142,13 @@ impl CreateShipment {
         })?;
         let all_items = items.len()
             + ledger
-                .shipments
+                .shipments()
                 .iter()
                 .map(|shipment| shipment.items.len())
                 .sum::<usize>();
         // The shipment that finishes the order is always accepted.
         if (had_shipped || !is_last)
-            && (ledger.shipments.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS)
+            && (ledger.shipments().len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS)
         {
             let detail = format!(
                 "An order can have {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Record the rest as one shipment without 'items'."

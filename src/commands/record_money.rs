@@ -143,7 +143,7 @@ impl RecordMoney {
         }
         match self.transfer.direction {
             // The shop reports the first payment, and would be ignored after this one.
-            Direction::Received if ledger.paid.is_zero() => reject(
+            Direction::Received if ledger.paid().is_zero() => reject(
                 Code::OrderClosed,
                 "Record the first payment of an order in its shop.",
             ),

@@ -80,13 +80,13 @@ impl Command for ReopenOrder {
 
 /// Queues the order and its money for an ERP that has never had them.
 fn export(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<bool, CommandError> {
-    order::replace(tx.db, row, &new_order(tx, &row.order_id, &ledger.order))?;
+    order::replace(tx.db, row, &new_order(tx, &row.order_id, ledger.order()))?;
     let is_queued = outbox::enqueue_order(
         tx.db,
         cause(tx),
         MessageType::OrderCreated,
         &row.order_id,
-        &ledger.order,
+        ledger.order(),
     )?;
     if is_queued {
         lifecycle::requeue_money(tx, row, ledger)?;

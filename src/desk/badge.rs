@@ -60,9 +60,9 @@ pub struct Badges {
 impl Badges {
     /// The badges of a ledger, which need not have its goods.
     pub fn of(ledger: &Ledger) -> Badges {
-        let is_waiting = ledger.fulfilment != Fulfilment::Shipped
+        let is_waiting = ledger.fulfilment() != Fulfilment::Shipped
             && ledger.stop().is_some_and(|stop| stop != Stop::Refunded);
-        let status = match ledger.state {
+        let status = match ledger.state() {
             OrderState::Abandoned => Badge(Tone::Neutral, "Closed"),
             state if state.is_in_erp() && is_waiting => Badge(Tone::Warning, "On hold"),
             state => of_status(state.into()),
@@ -70,7 +70,7 @@ impl Badges {
         Badges {
             status,
             payment: of_payment(ledger.payment_status()),
-            shipping: of_fulfilment(ledger.fulfilment),
+            shipping: of_fulfilment(ledger.fulfilment()),
         }
     }
 }
@@ -123,7 +123,7 @@ pub fn of_connection(state: State) -> Badge {
 
 #[cfg(test)]
 mod tests {
-    use model::ledger::Ledger;
+    use model::ledger::{Ledger, StoredLedger};
     use serde_json::{Value, json};
 
     use crate::body::Body;
@@ -151,12 +151,12 @@ mod tests {
         ] {
             let totals = total.map_or(json!({}), |gross| json!({"gross": gross}));
             let order = read(&json!({"currency": "EUR", "totals": totals}));
-            let mut ledger = Ledger {
+            let mut ledger = Ledger::from_stored(StoredLedger {
                 paid: paid.into(),
-                ..Ledger::new(order)
-            };
+                ..StoredLedger::new(order)
+            });
             let refund = json!({"orderId": "o", "currency": "EUR", "amount": refunded.to_string()});
-            ledger.adopt_refunds(vec![(None, read(&refund))]);
+            ledger.add_refunds_without_split(vec![(None, read(&refund))]);
             assert_eq!(
                 super::of_payment(ledger.payment_status()).1,
                 text,

@@ -20,7 +20,7 @@ impl MoneyForm {
     /// the order ship unpaid.
     pub fn all(ledger: &Ledger) -> Vec<MoneyForm> {
         let balance = ledger.balance();
-        let digits = ledger.order.minor_digits();
+        let digits = ledger.order().minor_digits();
         let form = |is_payment, due: Option<Decimal>, max| MoneyForm {
             is_payment,
             due: due.map(|due| format!("{due:.0$}", digits as usize)),
@@ -29,7 +29,7 @@ impl MoneyForm {
         };
         let payable = balance
             .payable()
-            .filter(|_| !balance.paid.is_zero() && ledger.state.takes_payments());
+            .filter(|_| !balance.paid.is_zero() && ledger.state().takes_payments());
         let forms = [
             form(true, ledger.payment_due(), payable.unwrap_or_default()),
             form(false, ledger.refund_due(), balance.net_paid()),

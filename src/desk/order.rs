@@ -178,7 +178,7 @@ fn read(
     let may_be_in_erp = dead_letters
         .iter()
         .any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
-    let may_change = layout.may_write && ledger.state.is_active();
+    let may_change = layout.may_write && ledger.state().is_active();
     let takes_address = match row.status {
         Status::Confirmed => {
             connectors::capabilities(db, tenant_id)?.amends && row.fulfilment != Fulfilment::Shipped
@@ -198,7 +198,7 @@ fn read(
         stop: stop(&ledger),
         may_cancel: may_change && row.fulfilment == Fulfilment::Open,
         may_correct: may_change && takes_address && row.erased_at.is_none(),
-        totals: totals::of(&ledger.order)
+        totals: totals::of(ledger.order())
             .into_iter()
             .chain(totals::of_balance(&ledger.balance()))
             .collect(),
@@ -259,7 +259,7 @@ fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[Event]) ->
 }
 
 fn stop(ledger: &Ledger) -> Option<&'static str> {
-    if !ledger.state.is_active() || ledger.fulfilment == Fulfilment::Shipped {
+    if !ledger.state().is_active() || ledger.fulfilment() == Fulfilment::Shipped {
         return None;
     }
     Some(match ledger.stop()? {
@@ -274,7 +274,7 @@ fn stop(ledger: &Ledger) -> Option<&'static str> {
 impl Page {
     /// Formats an amount in the order's currency.
     fn money(&self, amount: &Decimal) -> String {
-        let currency = Currency::from_code(&self.ledger.order.currency);
+        let currency = Currency::from_code(&self.ledger.order().currency);
         currency.map_or_else(
             || amount.to_string(),
             |currency| currency.format_amount(*amount),
@@ -284,7 +284,7 @@ impl Page {
     /// Whether any line has a unit price. WooCommerce sends only totals.
     fn has_prices(&self) -> bool {
         self.ledger
-            .order
+            .order()
             .items
             .iter()
             .any(|line| line.unit_price.is_some())
@@ -293,7 +293,7 @@ impl Page {
     /// What has become of a product line, such as `2 shipped` and `1 open`. Empty if nothing has.
     fn quantities(&self, line: &OrderLine) -> Vec<String> {
         let goods = self.ledger.goods_of(line);
-        let is_untouched = self.ledger.fulfilment == Fulfilment::Open && goods.credited.is_zero();
+        let is_untouched = self.ledger.fulfilment() == Fulfilment::Open && goods.credited.is_zero();
         if line.kind != LineKind::Product || is_untouched {
             return Vec::new();
         }
@@ -314,7 +314,7 @@ impl Page {
         let item = |item: &crate::store::shipment::ShippedLine| {
             let line = self
                 .ledger
-                .order
+                .order()
                 .items
                 .iter()
                 .find(|line| line.line_id.as_ref() == Some(&item.line_id));
@@ -338,12 +338,12 @@ impl Page {
             (
                 "Shipping address",
                 "shipping",
-                self.ledger.order.shipping_address.as_ref(),
+                self.ledger.order().shipping_address.as_ref(),
             ),
             (
                 "Billing address",
                 "billing",
-                self.ledger.order.billing_address.as_ref(),
+                self.ledger.order().billing_address.as_ref(),
             ),
         ]
     }

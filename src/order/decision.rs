@@ -40,14 +40,14 @@ pub fn decide(before: &Ledger, event: &Event, erp: Capabilities) -> Result<Decis
         }
         // Only an ERP that amends has stopped the goods when it declined a cancellation.
         Event::State(StateEvent::Reopened { .. }) => {
-            (before.state.is_cancelled() || erp.amends).then_some(MessageType::OrderReopened)
+            (before.state().is_cancelled() || erp.amends).then_some(MessageType::OrderReopened)
         }
         Event::State(StateEvent::CancelRequested(_)) => Some(MessageType::OrderCancelled),
         Event::Amended(_) => erp.amends.then_some(MessageType::OrderAmended),
         Event::Held(_)
         | Event::UnderpaymentAccepted
         | Event::State(StateEvent::CancelAbandoned) => (moves_stop
-            && ledger.state != OrderState::Rejected)
+            && ledger.state() != OrderState::Rejected)
             .then_some(MessageType::OrderAmended),
         Event::Paid(..) => Some(MessageType::PaymentReceived),
         Event::Refunded(..) => Some(MessageType::RefundCreated),
@@ -56,7 +56,8 @@ pub fn decide(before: &Ledger, event: &Event, erp: Capabilities) -> Result<Decis
             .then_some(MessageType::RefundWithdrawn),
         Event::State(_) | Event::Shipped(_) | Event::Fulfilled | Event::Returned(_) => None,
     };
-    let ends_wait = before.awaits_payment && !ledger.awaits_payment && !ledger.state.is_cancelled();
+    let ends_wait =
+        before.awaits_payment() && !ledger.awaits_payment() && !ledger.state().is_cancelled();
     Ok(Decision {
         message,
         releases_hold: ends_wait || (moves_stop && ledger.stop().is_none()),
@@ -73,16 +74,16 @@ pub fn decide(before: &Ledger, event: &Event, erp: Capabilities) -> Result<Decis
 fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issue> {
     let mut changes = Vec::new();
     if matches!(event, Event::Amended(_)) {
-        changes = diff::between(&before.order, &after.order);
+        changes = diff::between(before.order(), after.order());
         changes.retain(|change| !matches!(change.field, Field::Sku | Field::Hold));
     }
-    if before.awaits_payment
-        && !after.awaits_payment
-        && before.state.is_in_erp()
+    if before.awaits_payment()
+        && !after.awaits_payment()
+        && before.state().is_in_erp()
         && !matches!(event, Event::Paid(..))
     {
         let method = before
-            .order
+            .order()
             .payment
             .as_ref()
             .and_then(|payment| payment.method.clone());
@@ -98,7 +99,7 @@ fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issu
         let new = after
             .refund(old.id.as_ref()?)
             .filter(|new| new.credited() != old.credited())?;
-        let currency = Currency::from_code(&after.order.currency)?;
+        let currency = Currency::from_code(&after.order().currency)?;
         Some(Difference {
             field: Field::CreditNote,
             line: old.refund.external_refund_id.clone().or(old.id.clone())?,
@@ -106,7 +107,7 @@ fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issu
             new: currency.format_amount(new.credited()),
         })
     };
-    changes.extend(before.refunds.iter().filter_map(credit_note));
+    changes.extend(before.refunds().iter().filter_map(credit_note));
     let issue =
         Issue::new(IssueCode::ChangeRejected).detail("This kind of ERP cannot change what it has.");
     (!changes.is_empty()).then(|| issue.changes(&changes))
@@ -185,7 +186,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
     issues.end(|issue| match issue.code {
         IssueCode::ShortDelivery => is_refunded || ledger.has_nothing_open(),
         IssueCode::CancelledAfterShipping | IssueCode::GoodsReturned => is_refunded,
-        IssueCode::ReopenedInErp => !ledger.state.is_cancelled(),
+        IssueCode::ReopenedInErp => !ledger.state().is_cancelled(),
         _ => false,
     });
     match cancel_declined(ledger) {
@@ -194,7 +195,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
             issue.code != IssueCode::CancelRejected || issue.subject != BY_OPERATOR
         }),
     }
-    if let Some(returns) = &ledger.returns {
+    if let Some(returns) = ledger.returns() {
         let issue = Issue::new(IssueCode::GoodsReturned)
             .subject(&returns.latest)
             .value(&returns.latest);
@@ -218,7 +219,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
 /// The issue of an operator's cancellation that came too late. The inbox reports the shop's own.
 #[must_use]
 pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
-    let is_open = ledger.state == OrderState::CancelDeclined(CancelledBy::Operator)
+    let is_open = ledger.state() == OrderState::CancelDeclined(CancelledBy::Operator)
         && !ledger.balance().is_refunded_in_full();
     let detail = "The ERP does not cancel it, and the shop has not been told. Done gives the cancellation up, and lets the rest ship.";
     is_open.then(|| cancel_rejected(detail, ledger).subject(BY_OPERATOR))
@@ -227,7 +228,7 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
 /// The issue of a cancellation that came too late, with what is left to do about the goods.
 #[must_use]
 pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
-    let is_all_back = ledger.returns.is_some()
+    let is_all_back = ledger.returns().is_some()
         && ledger
             .goods()
             .all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
@@ -267,7 +268,7 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     if let Some((closed, _)) = issues.0.iter().find(is_decided) {
         return Some(closed.clone());
     }
-    if !ledger.state.is_cancelled() {
+    if !ledger.state().is_cancelled() {
         return Some(issue.detail(&format!(
             "The order was reduced after its payment. {ADVICE}"
         )));
@@ -283,7 +284,7 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
 /// The amount is the subject, so closing the issue accepts no other amount.
 fn about_money(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
     let issue = Issue::new(code).subject(&amount.normalize().to_string());
-    match Currency::from_code(&ledger.order.currency) {
+    match Currency::from_code(&ledger.order().currency) {
         Some(currency) => issue.amount(amount, currency),
         None => issue,
     }
@@ -292,7 +293,7 @@ fn about_money(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
 fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
     let stop = ledger.stop()?;
     // Goods that leave in spite of the hold do not end its issue.
-    let has_goods = ledger.fulfilment != Fulfilment::Shipped
+    let has_goods = ledger.fulfilment() != Fulfilment::Shipped
         || !ledger.has_nothing_open()
         || issues.open(IssueCode::GoodsStopped).next().is_some();
     // A webhook ERP need not report shipments, so its refunded order may be long delivered.
@@ -313,7 +314,7 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
 }
 
 fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
-    match ledger.fulfilment {
+    match ledger.fulfilment() {
         Fulfilment::Shipped => "The goods have already left.",
         _ if erp.amends => "The goods wait.",
         _ => {

@@ -71,7 +71,7 @@ pub fn review(
     }
     let raised = issues_of(comparison, ledger);
     // The credit note of the refund that is due takes a cancelled order's invoice back.
-    let awaits_refund = ledger.state.is_cancelled()
+    let awaits_refund = ledger.state().is_cancelled()
         && issues.has_open(&[IssueCode::PaidNotRefunded])
         && raised
             .iter()
@@ -158,7 +158,7 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
         }
         let money = own.iter().find(|difference| difference.kind == D::NetSale);
         Some(
-            match money.zip(Currency::from_code(&ledger.order.currency)) {
+            match money.zip(Currency::from_code(&ledger.order().currency)) {
                 Some((money, currency)) => issue.amount(money.gap().abs(), currency),
                 None => issue,
             },
@@ -196,12 +196,12 @@ fn goods(differences: &[&Difference]) -> String {
 }
 
 fn money(amount: Decimal, ledger: &Ledger) -> String {
-    let digits = ledger.order.minor_digits();
+    let digits = ledger.order().minor_digits();
     format!(
         "{:.*} {}",
         digits as usize,
         amount.round_dp(digits),
-        ledger.order.currency
+        ledger.order().currency
     )
 }
 
@@ -289,12 +289,12 @@ pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger)
 fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
     let balance = ledger.balance();
     let surplus = books.sum_of(DocumentKind::CreditNote) - balance.credited();
-    let tolerance = books.tolerance(ledger.order.minor_digits());
+    let tolerance = books.tolerance(ledger.order().minor_digits());
     let is_explained = (gap + surplus).abs() <= tolerance;
     let unnamed = |goods: Goods| (goods.returned - goods.credited_returns).max(Decimal::ZERO);
     let returned: Decimal = ledger
         .goods()
-        .filter_map(|(line, goods)| ledger.order.price_of(line, unnamed(goods)))
+        .filter_map(|(line, goods)| ledger.order().price_of(line, unnamed(goods)))
         .sum();
     let is_return =
         (gap + returned).abs() <= tolerance && returned <= balance.credited() + tolerance;

@@ -1,6 +1,6 @@
 //! Loads an order's [`Ledger`] from its rows, and from what operators have booked by hand.
 
-use model::ledger::{Fulfilment, Ledger, RefundEntry};
+use model::ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, StoredLedger};
 use model::order::Order;
 
 use crate::db::{Db, DbError};
@@ -9,18 +9,19 @@ use crate::issues::{self, Issue, IssueCode, State};
 use crate::money::exact;
 use crate::store::order::{self, FIRST_VERSION, OrderRow};
 use crate::store::refund::{self, Refund};
-use crate::store::shipment;
+use crate::store::shipment::{self, Shipment};
 use crate::store::shop::OrderKey;
 
 /// Loads the ledger. This takes several queries, so the caller should hold the order's lock or a
 /// snapshot.
 pub fn load(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger, DbError> {
     let order = order::whole(db, tenant_id, row)?;
-    let mut ledger = load_money(db, tenant_id, row, order)?;
-    if row.fulfilment != Fulfilment::Open {
-        ledger.shipments = shipment::read(&shipment::of_orders(db, tenant_id, &[&row.order_id])?)?;
-    }
-    Ok(ledger)
+    let shipments = if row.fulfilment == Fulfilment::Open {
+        Vec::new()
+    } else {
+        shipment::read(&shipment::of_orders(db, tenant_id, &[&row.order_id])?)?
+    };
+    rebuild(db, tenant_id, row, order, shipments)
 }
 
 /// Loads the state and the balance, for lists. The lines and shipments of an order can be megabytes.
@@ -29,14 +30,15 @@ pub fn load_without_goods(
     tenant_id: &TenantId,
     row: &OrderRow,
 ) -> Result<Ledger, DbError> {
-    load_money(db, tenant_id, row, order::read(&row.document)?)
+    rebuild(db, tenant_id, row, order::read(&row.document)?, Vec::new())
 }
 
-fn load_money(
+fn rebuild(
     db: &mut Db,
     tenant_id: &TenantId,
     row: &OrderRow,
     order: Order,
+    shipments: Vec<Shipment>,
 ) -> Result<Ledger, DbError> {
     let (paid, refunded) = row.paid_and_refunded()?;
     let lowered_lines = serde_json::from_str(row.lowered_lines.as_deref().unwrap_or("[]"))
@@ -46,7 +48,10 @@ fn load_money(
                 row.order_id
             ))
         })?;
-    let mut ledger = Ledger {
+    let mut stored = StoredLedger {
+        order,
+        refunds: Vec::new(),
+        shipments,
         lowered_lines,
         state: row.state(),
         paid,
@@ -56,12 +61,14 @@ fn load_money(
         on_hold: row.on_hold,
         accepted_unpaid: row.accepted_unpaid.as_deref().and_then(exact),
         was_paid_in_full: row.was_paid_in_full,
-        ..Ledger::new(order)
     };
     let closed = closed_issues(db, tenant_id, row)?;
+    let mut without_split = Vec::new();
     if !refunded.is_zero() {
-        load_refunds(db, tenant_id, row, &closed, &mut ledger)?;
+        (stored.refunds, without_split) = load_refunds(db, tenant_id, row, &closed)?;
     }
+    let mut ledger = Ledger::from_stored(stored);
+    ledger.add_refunds_without_split(without_split);
     count_booked_by_hand(&mut ledger, &closed);
     Ok(ledger)
 }
@@ -106,13 +113,15 @@ fn closed_issues(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ve
         .collect())
 }
 
+/// A refund that a version before 0.3 has stored, with its id.
+type RefundWithoutSplit = (Option<String>, Refund);
+
 fn load_refunds(
     db: &mut Db,
     tenant_id: &TenantId,
     row: &OrderRow,
     closed: &[Issue],
-    ledger: &mut Ledger,
-) -> Result<(), DbError> {
+) -> Result<(Vec<RefundEntry>, Vec<RefundWithoutSplit>), DbError> {
     let is_deleted_by_hand = |refund_id: &str| {
         let deleted = Issue::refund_deleted(
             &row.channel,
@@ -121,6 +130,7 @@ fn load_refunds(
         );
         closed.iter().any(|issue| issue.is(&deleted))
     };
+    let mut with_split = Vec::new();
     let mut without_split = Vec::new();
     for stored in refund::of_order(db, tenant_id, &row.order_id)? {
         if stored
@@ -133,7 +143,7 @@ fn load_refunds(
         let id = Some(stored.refund_id);
         let refund = order::read(&stored.document)?;
         match &stored.split {
-            Some(split) => ledger.refunds.push(RefundEntry {
+            Some(split) => with_split.push(RefundEntry {
                 id,
                 refund,
                 split: order::read(split)?,
@@ -141,16 +151,14 @@ fn load_refunds(
             None => without_split.push((id, refund)),
         }
     }
-    ledger.adopt_refunds(without_split);
-    Ok(())
+    Ok((with_split, without_split))
 }
 
 /// By closing these issues, an operator has said that their money is booked in the ERP.
 pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
-    let paid = ledger.paid;
-    let mut refunds = Vec::new();
+    let mut bookings = Vec::new();
     for Issue { code, params, .. } in closed {
-        let is_same_currency = params.currency.as_ref() == Some(&ledger.order.currency);
+        let is_same_currency = params.currency.as_ref() == Some(&ledger.order().currency);
         let Some(amount) = params
             .amount
             .as_deref()
@@ -161,28 +169,18 @@ pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
         };
         match code {
             IssueCode::PaymentMismatch | IssueCode::PaymentNotSent => {
-                ledger.adopt_payment(amount, params.paid_at)
+                let paid_at = params.paid_at;
+                bookings.push(BookedByHand::Payment { amount, paid_at });
             }
             IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent => {
-                let refund = Refund {
-                    order_id: String::new(),
-                    amount,
-                    currency: ledger.order.currency.clone(),
-                    external_refund_id: None,
-                    reason: None,
-                    items: Vec::new(),
-                    refunded_at: None,
-                };
                 if params.before_payment {
-                    ledger.adopt_unpaid_refund(refund);
+                    bookings.push(BookedByHand::RefundBeforePayment(amount));
                 } else {
-                    refunds.push((None, refund));
+                    bookings.push(BookedByHand::Refund(amount));
                 }
             }
             _ => {}
         }
     }
-    ledger.adopt_refunds(refunds);
-    // A shop's payment covers the order as it was then.
-    ledger.was_paid_in_full |= ledger.paid != paid && !ledger.balance().is_paid();
+    ledger.add_booked_by_hand(bookings);
 }

@@ -181,7 +181,7 @@ pub fn withdraw_unsent_refund(tx: &mut Tx<'_>, refund: &RefundRow) -> Result<boo
 /// Queues the payments and refunds of a reopened order behind its export. Their first messages were
 /// withdrawn with the order, and those operations are final.
 pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<(), DbError> {
-    let order = &ledger.order;
+    let order = ledger.order();
     let payments = payment::of_order(tx.db, &tx.request.tenant_id, &row.order_id)?;
     let mut enqueue = |notice: Notice<'_>| {
         let operation_id = new_operation_id();
@@ -194,7 +194,7 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
     };
     for (count, stored) in (1..).zip(&payments) {
         let ends_wait =
-            count == payments.len() && order.waits_for_payment() && !ledger.awaits_payment;
+            count == payments.len() && order.waits_for_payment() && !ledger.awaits_payment();
         let payment = &crate::store::order::read(&stored.document)?;
         enqueue(Notice::PaymentReceived {
             payment_id: &stored.payment_id,
@@ -202,12 +202,12 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
             released_order: ends_wait.then_some(order),
         })?;
     }
-    for (index, refund) in ledger.refunds.iter().enumerate() {
+    for (index, refund) in ledger.refunds().iter().enumerate() {
         if let Some(refund_id) = &refund.id {
             enqueue(Notice::RefundCreated(RefundNotice {
                 refund_id,
                 refund,
-                earlier: &ledger.refunds[..index],
+                earlier: &ledger.refunds()[..index],
                 order,
             }))?;
         }

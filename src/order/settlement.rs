@@ -70,7 +70,7 @@ pub fn plan(
         .any(|document| document.kind == DocumentKind::Invoice && document.posted);
     let is_due = options.is_invoice_due(ledger);
     let invoices = options.invoices_at(history.began_at)
-        && (is_due || (is_invoiced && !ledger.paid.is_zero()));
+        && (is_due || (is_invoiced && !ledger.paid().is_zero()));
     let credit_notes = refund_ids(&|refund| is_invoiced && options.invoices_at(refund.at));
     let payouts = refund_ids(&|refund| {
         !comparison.payments.is_empty() && refund.is_of_shop && options.pays_out_at(refund.at)
@@ -80,7 +80,7 @@ pub fn plan(
     }
     let digest = Sha256::digest(format!(
         "{is_due} {} {}",
-        ledger.fulfilment,
+        ledger.fulfilment(),
         comparison.to_json()
     ));
     Some(Settlement {
@@ -109,7 +109,7 @@ pub fn left_undone(
             .any(|document| (document.kind, document.posted) == (kind, posted))
     };
     let lacks_invoice =
-        (books.to_invoice - books.reversed).abs() > books.tolerance(ledger.order.minor_digits());
+        (books.to_invoice - books.reversed).abs() > books.tolerance(ledger.order().minor_digits());
     let detail = if has(DocumentKind::Invoice, false) {
         "Its invoice is a draft that does not give the net sale, or that staff are working on. Correct and post it."
     } else if lacks_invoice && has(DocumentKind::Invoice, true) {

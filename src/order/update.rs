@@ -92,7 +92,7 @@ impl<'a> Update<'a> {
     /// The order's status after the event.
     #[must_use]
     pub fn status(&self) -> Status {
-        self.after().state.into()
+        self.after().state().into()
     }
 
     /// Whether the ERP has to be told.
@@ -113,7 +113,7 @@ impl<'a> Update<'a> {
         else {
             return Ok(false);
         };
-        let order = &ledger.order;
+        let order = ledger.order();
         let notice = match (&self.event, message) {
             (Event::Paid(payment_id, payment), _) => Notice::PaymentReceived {
                 payment_id,
@@ -121,8 +121,10 @@ impl<'a> Update<'a> {
                 released_order: releases_hold.then_some(order),
             },
             (Event::Refunded(refund_id, _), _) => {
-                let (refund, earlier) =
-                    ledger.refunds.split_last().expect("the event has added it");
+                let (refund, earlier) = ledger
+                    .refunds()
+                    .split_last()
+                    .expect("the event has added it");
                 Notice::RefundCreated(RefundNotice {
                     refund_id,
                     refund,
@@ -138,18 +140,18 @@ impl<'a> Update<'a> {
                 Notice::RefundWithdrawn(RefundNotice {
                     refund_id,
                     refund,
-                    earlier: &ledger.refunds,
+                    earlier: ledger.refunds(),
                     order,
                 })
             }
             (_, MessageType::OrderAmended) => Notice::OrderAmended {
                 order,
-                previous: &self.before.order,
+                previous: self.before.order(),
                 releases_hold: *releases_hold,
             },
             (_, MessageType::OrderReopened) => Notice::OrderReopened {
                 order,
-                held: ledger.awaits_payment,
+                held: ledger.awaits_payment(),
             },
             (_, other) => return Err(DbError::Bug(format!("{other} is queued by its command"))),
         };
@@ -162,7 +164,7 @@ impl<'a> Update<'a> {
         let ledger = self.after();
         order::save_state(db, self.tenant_id, self.row, ledger, now)?;
         order_check::invalidate(db, self.tenant_id, &self.row.order_id, now)?;
-        if !self.before.refunds.is_empty() {
+        if !self.before.refunds().is_empty() {
             for row in refund::of_order(db, self.tenant_id, &self.row.order_id)? {
                 if let Some(RefundEntry { split, .. }) = ledger.refund(&row.refund_id) {
                     refund::save_split(db, &row, split)?;

@@ -39,7 +39,7 @@ pub fn taken(ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool)
     }
     let mut violations = Violations::default();
     for (index, item) in wanted.iter().enumerate() {
-        let Some(line) = ledger.order.line(&item.line_id) else {
+        let Some(line) = ledger.order().line(&item.line_id) else {
             let message = "The order has no line with this lineId.";
             violations.add(
                 format!("/items/{index}/lineId"),

@@ -198,7 +198,7 @@ fn enter_by_hand(world: &mut World, issue: &Issue) {
     }
     sale.reverse_postings();
     sale.is_stopped &=
-        service.ledger.awaits_payment || (service.erp.amends && service.ledger.stop().is_some());
+        service.ledger.awaits_payment() || (service.erp.amends && service.ledger.stop().is_some());
     sale.is_stopped |= service.ledger.balance().is_refunded_in_full();
     sale.follow(&service.ledger);
 }

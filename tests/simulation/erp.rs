@@ -288,8 +288,8 @@ impl Sale {
     /// Gives the sale the order's lines, address and credits.
     pub fn follow(&mut self, ledger: &Ledger) {
         self.credit_notes.clear();
-        self.edit(&ledger.order);
-        for entry in &ledger.refunds {
+        self.edit(ledger.order());
+        for entry in ledger.refunds() {
             self.credit(entry);
         }
         self.plan_delivery();

@@ -8,7 +8,9 @@ use connector::erp::settlement::{Bookkeeping, InvoiceWhen, Settlement};
 use connector::erp::{Capabilities, MessageType};
 use connector::shop::{Snapshot, Stage};
 use model::body::Body;
-use model::ledger::{CancelledBy, Comparison, Event, Ledger, OrderState, Rejection, StateEvent};
+use model::ledger::{
+    CancelledBy, Comparison, Event, Ledger, OrderState, Rejection, StateEvent, StoredLedger,
+};
 use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueList, State};
@@ -112,10 +114,10 @@ impl Service {
     pub fn apply(&mut self, event: &Event) -> Result<(), Rejection> {
         let mut decision = decision::decide(&self.ledger, event, self.erp)?;
         self.version += 1;
-        if decision.ledger.state.is_cancelled() != self.ledger.state.is_cancelled() {
+        if decision.ledger.state().is_cancelled() != self.ledger.state().is_cancelled() {
             self.announces_cancellation = decision
                 .ledger
-                .state
+                .state()
                 .cancelled_by()
                 .is_some_and(|by| by != CancelledBy::Shop);
         }
@@ -124,7 +126,7 @@ impl Service {
             decision::ask_operator(&mut self.issues, issue.subject(&self.version.to_string()));
         }
         match decision.message {
-            _ if self.ledger.state.is_cancelled() && !self.is_exported => self.outbox.clear(),
+            _ if self.ledger.state().is_cancelled() && !self.is_exported => self.outbox.clear(),
             Some(MessageType::OrderCreated) => self.export(),
             Some(_) => self.outbox.push(decision),
             None => {}
@@ -137,14 +139,13 @@ impl Service {
     fn export(&mut self) {
         self.outbox.clear();
         self.enqueue(MessageType::OrderCreated, self.ledger.clone());
-        for entry in self.ledger.refunds.clone() {
-            self.enqueue(
-                MessageType::RefundCreated,
-                Ledger {
-                    refunds: vec![entry],
-                    ..self.ledger.clone()
-                },
-            );
+        let whole = self.ledger.clone().into_stored();
+        for entry in &whole.refunds {
+            let with_one_refund = Ledger::from_stored(StoredLedger {
+                refunds: vec![entry.clone()],
+                ..whole.clone()
+            });
+            self.enqueue(MessageType::RefundCreated, with_one_refund);
         }
     }
 
@@ -155,7 +156,7 @@ impl Service {
             Some(Bug::CancelsWhenMarkedRefunded) => self.snapshot.stage == Stage::Refunded,
             _ => false,
         };
-        if is_silent && self.ledger.state.is_cancelled() {
+        if is_silent && self.ledger.state().is_cancelled() {
             self.issues.set(IssueCode::PaidNotRefunded, None);
         }
     }
@@ -271,7 +272,7 @@ impl Service {
     fn our_order(&self) -> OurOrder {
         let of_shop = self
             .ledger
-            .refunds
+            .refunds()
             .iter()
             .filter_map(|entry| entry.refund.external_refund_id.clone());
         OurOrder {
@@ -327,7 +328,7 @@ impl Service {
         let mut outbox = std::mem::take(&mut self.outbox);
         outbox.sort_by_key(|queued| queued.message.is_some_and(MessageType::is_refund));
         for queued in outbox {
-            let sale = sale.get_or_insert_with(|| Sale::new(&queued.ledger.order));
+            let sale = sale.get_or_insert_with(|| Sale::new(queued.ledger.order()));
             self.deliver(&queued, sale);
         }
     }
@@ -338,7 +339,7 @@ impl Service {
             MessageType::OrderCreated => {
                 self.is_exported = true;
                 self.apply(&Event::State(StateEvent::Exported)).unwrap();
-                sale.is_stopped = queued.ledger.awaits_payment
+                sale.is_stopped = queued.ledger.awaits_payment()
                     || (self.erp.amends && self.ledger.stop().is_some());
                 return;
             }
@@ -351,12 +352,12 @@ impl Service {
             }
             MessageType::OrderReopened => {
                 sale.is_cancelled = false;
-                sale.is_stopped = queued.ledger.awaits_payment;
+                sale.is_stopped = queued.ledger.awaits_payment();
             }
             MessageType::PaymentReceived if !queued.releases_hold => return,
             MessageType::PaymentReceived => sale.is_stopped = false,
             MessageType::RefundCreated => {
-                sale.refund(self.as_sent(&queued.ledger).refunds.last().unwrap())
+                sale.refund(self.as_sent(&queued.ledger).refunds().last().unwrap())
             }
             _ => {}
         }
@@ -367,14 +368,15 @@ impl Service {
     }
 
     fn as_sent(&self, ledger: &Ledger) -> Ledger {
-        let mut ledger = ledger.clone();
-        if self.bug == Some(Bug::CreditsRepayments) {
-            ledger
-                .refunds
-                .iter_mut()
-                .for_each(|entry| entry.split.repaid = Decimal::ZERO);
+        if self.bug != Some(Bug::CreditsRepayments) {
+            return ledger.clone();
         }
-        ledger
+
+        let mut stored = ledger.clone().into_stored();
+        for entry in &mut stored.refunds {
+            entry.split.repaid = Decimal::ZERO;
+        }
+        Ledger::from_stored(stored)
     }
 
     pub fn poll(&mut self, sale: &Sale) {
@@ -453,6 +455,7 @@ impl Service {
 
     /// Whether the service would evaluate the order again after a change on our side.
     pub fn wants_recheck(&self) -> bool {
-        !self.open_issues().is_empty() || matches!(self.ledger.state, OrderState::CancelDeclined(_))
+        !self.open_issues().is_empty()
+            || matches!(self.ledger.state(), OrderState::CancelDeclined(_))
     }
 }

@@ -164,8 +164,8 @@ impl fmt::Display for World {
         writeln!(
             f,
             "  {:?}, {}, stop {:?}, {:?}",
-            ledger.state,
-            ledger.fulfilment,
+            ledger.state(),
+            ledger.fulfilment(),
             ledger.stop(),
             ledger.balance()
         )?;

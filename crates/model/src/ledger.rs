@@ -15,16 +15,19 @@ use crate::time::Timestamp;
 use crate::token_enum;
 
 mod balance;
+mod booked_by_hand;
 mod books;
 mod comparison;
 mod goods;
 mod payment_status;
 mod split;
 mod state;
+mod stored;
 #[cfg(test)]
 mod tests;
 
 pub use balance::Balance;
+pub use booked_by_hand::BookedByHand;
 pub use books::{Books, Document, DocumentKind};
 pub use comparison::{
     ComparedLine, ComparedPayment, Comparison, Difference, DifferenceKind, Dispatch, ErpGoods,
@@ -34,36 +37,37 @@ pub use goods::{Fulfilment, Goods, Returns};
 pub use payment_status::PaymentStatus;
 pub use split::{RefundEntry, Split};
 pub use state::{CancelledBy, OrderState, StateEvent};
+pub use stored::StoredLedger;
 
 /// An order, and everything that has happened to its money and goods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ledger {
     /// The order's current content.
-    pub order: Order,
+    order: Order,
     /// Where it is between the shop and the ERP.
-    pub state: OrderState,
+    state: OrderState,
     /// The sum of its payments.
-    pub paid: Decimal,
+    paid: Decimal,
     /// What a payment booked by hand has beyond the total. It counts once an edit explains it.
-    pub paid_ahead: Decimal,
+    paid_ahead: Decimal,
     /// Its refunds, oldest first.
-    pub refunds: Vec<RefundEntry>,
+    refunds: Vec<RefundEntry>,
     /// The `lineId`s that edits have lowered after the payment.
-    pub lowered_lines: BTreeSet<String>,
+    lowered_lines: BTreeSet<String>,
     /// Its shipments, oldest first.
-    pub shipments: Vec<Shipment>,
+    shipments: Vec<Shipment>,
     /// Its returns, if the ERP has reported any.
-    pub returns: Option<Returns>,
+    returns: Option<Returns>,
     /// How much of it is shipped. The ERP can finish an order with less than was ordered.
-    pub fulfilment: Fulfilment,
+    fulfilment: Fulfilment,
     /// Whether its goods wait for the first payment.
-    pub awaits_payment: bool,
+    awaits_payment: bool,
     /// Whether the shop has put it on hold after its payment.
-    pub on_hold: bool,
+    on_hold: bool,
     /// Whether payments covered it until a change raised it. Only then can it be underpaid.
-    pub was_paid_in_full: bool,
+    was_paid_in_full: bool,
     /// The amount without which an operator lets it ship.
-    pub accepted_unpaid: Option<Decimal>,
+    accepted_unpaid: Option<Decimal>,
 }
 
 /// Something that happens to an order.
@@ -131,21 +135,79 @@ impl Ledger {
     /// The ledger of a new order.
     #[must_use]
     pub fn new(order: Order) -> Ledger {
-        Ledger {
-            awaits_payment: order.waits_for_payment(),
-            order,
-            state: OrderState::Accepted,
-            paid: Decimal::ZERO,
-            paid_ahead: Decimal::ZERO,
-            refunds: Vec::new(),
-            lowered_lines: BTreeSet::new(),
-            shipments: Vec::new(),
-            returns: None,
-            fulfilment: Fulfilment::Open,
-            on_hold: false,
-            was_paid_in_full: false,
-            accepted_unpaid: None,
-        }
+        Ledger::from_stored(StoredLedger::new(order))
+    }
+
+    /// The order's current content.
+    #[must_use]
+    pub fn order(&self) -> &Order {
+        &self.order
+    }
+
+    /// Where the order is between the shop and the ERP.
+    #[must_use]
+    pub fn state(&self) -> OrderState {
+        self.state
+    }
+
+    /// The sum of the payments, including one that was booked by hand.
+    #[must_use]
+    pub fn paid(&self) -> Decimal {
+        self.paid
+    }
+
+    /// The refunds, oldest first.
+    #[must_use]
+    pub fn refunds(&self) -> &[RefundEntry] {
+        &self.refunds
+    }
+
+    /// The `lineId`s that edits have removed, reduced or made cheaper after the payment.
+    #[must_use]
+    pub fn lowered_lines(&self) -> &BTreeSet<String> {
+        &self.lowered_lines
+    }
+
+    /// The shipments, oldest first.
+    #[must_use]
+    pub fn shipments(&self) -> &[Shipment] {
+        &self.shipments
+    }
+
+    /// The goods that have come back, if the ERP has reported any.
+    #[must_use]
+    pub fn returns(&self) -> Option<&Returns> {
+        self.returns.as_ref()
+    }
+
+    /// How much of the order has shipped. The ERP can finish an order with less than was ordered.
+    #[must_use]
+    pub fn fulfilment(&self) -> Fulfilment {
+        self.fulfilment
+    }
+
+    /// Whether the goods wait until the order is paid.
+    #[must_use]
+    pub fn awaits_payment(&self) -> bool {
+        self.awaits_payment
+    }
+
+    /// Whether the shop has put the order on hold after its payment.
+    #[must_use]
+    pub fn on_hold(&self) -> bool {
+        self.on_hold
+    }
+
+    /// Whether payments covered the order until a change raised it. Only then can it be underpaid.
+    #[must_use]
+    pub fn was_paid_in_full(&self) -> bool {
+        self.was_paid_in_full
+    }
+
+    /// The unpaid amount with which an operator has allowed the order to ship.
+    #[must_use]
+    pub fn accepted_unpaid(&self) -> Option<Decimal> {
+        self.accepted_unpaid
     }
 
     /// The order's money.
@@ -366,6 +428,18 @@ impl Ledger {
         Ok(next)
     }
 
+    /// Counts a shipment that a planner is about to record, so that the planner's next steps see
+    /// its goods. Unlike [`Event::Shipped`], this leaves the fulfilment as it is.
+    pub fn assume_shipment(&mut self, shipment: Shipment) {
+        self.shipments.push(shipment);
+    }
+
+    /// Replaces the returns with those that a planner has just read from the ERP, so that the
+    /// planner's next steps see them. `None` means that the ERP reports no return.
+    pub fn assume_returns(&mut self, returns: Option<Returns>) {
+        self.returns = returns;
+    }
+
     fn replace(&mut self, order: &Order) -> Result<(), Rejection> {
         self.state = self.state.apply(StateEvent::Resubmitted)?;
         if self.fulfilment != Fulfilment::Open {
@@ -403,7 +477,7 @@ impl Ledger {
             return Err(Rejection::WrongState(self.state));
         }
         self.check_currency(&payment.currency)?;
-        self.pay_out_later_refunds(payment.amount, payment.paid_at);
+        self.unwaive_refunds_made_after(payment.paid_at, payment.amount);
         if let Some(unpaid) = self
             .balance()
             .payable()
@@ -418,7 +492,7 @@ impl Ledger {
     }
 
     /// A refund that is dated after a payment did move money, although it was recorded first.
-    fn pay_out_later_refunds(&mut self, mut paid: Decimal, paid_at: Option<Timestamp>) {
+    fn unwaive_refunds_made_after(&mut self, paid_at: Option<Timestamp>, mut paid: Decimal) {
         for entry in self
             .refunds
             .iter_mut()
@@ -430,27 +504,10 @@ impl Ledger {
         }
     }
 
-    /// Counts the shop's payment, which an operator has booked by hand. What exceeds an active order
-    /// belongs to an edit that was made by hand, too.
-    pub fn adopt_payment(&mut self, amount: Decimal, paid_at: Option<Timestamp>) {
-        if self.paid.is_zero() {
-            self.pay_out_later_refunds(amount, paid_at);
-            self.paid = self
-                .balance()
-                .payable()
-                .map_or(amount, |unpaid| unpaid.min(amount));
-        }
-        if self.state.is_cancelled() {
-            self.paid = self.paid.max(amount);
-        }
-        self.awaits_payment &= !self.balance().is_paid();
-        self.paid_ahead = (amount - self.paid).max(Decimal::ZERO);
-    }
-
     fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), Rejection> {
         self.check_currency(&refund.currency)?;
         let balance = self.balance();
-        let mut entry = self.split(Some(id.to_owned()), refund.clone());
+        let mut entry = self.split_refund(Some(id.to_owned()), refund.clone());
 
         if refund.amount > balance.refundable() {
             return Err(Rejection::RefundTooHigh(balance.refundable()));

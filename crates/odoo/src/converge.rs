@@ -8,7 +8,7 @@ use connector::erp::line_taxes::restated;
 use connector::erp::{MessageType, Outgoing};
 use connector::outcome::FailureKind;
 use connector::{Failure, Receipt};
-use model::ledger::{Ledger, RefundEntry, Split, Stop};
+use model::ledger::{Ledger, RefundEntry, Split, Stop, StoredLedger};
 use model::order::{Order, OrderLine};
 use model::refund::Refund;
 use rust_decimal::Decimal;
@@ -58,7 +58,7 @@ impl<'a> Goal<'a> {
         let previous = delivery.content.previous.clone().map(restated);
         Ok(Goal {
             delivery,
-            order: restated(ledger.order.clone()),
+            order: restated(ledger.order().clone()),
             ledger,
             previous,
         })
@@ -122,23 +122,23 @@ fn stated_ledger(delivery: &Outgoing) -> Result<Ledger, Failure> {
             split,
         }
     };
-    let mut ledger = Ledger::new(delivery.order()?);
-    ledger.refunds.extend(
+    let mut stated = StoredLedger::new(delivery.order()?);
+    stated.refunds.extend(
         content
             .earlier_refunds
             .iter()
             .flatten()
             .map(|credit| entry(None, credit)),
     );
-    ledger.awaits_payment &= !content.releases_hold;
+    stated.awaits_payment &= !content.releases_hold;
     match (delivery.message_type, &content.refund) {
-        (MessageType::RefundCreated, Some(credit)) => ledger
+        (MessageType::RefundCreated, Some(credit)) => stated
             .refunds
             .push(entry(content.refund_id.clone(), credit)),
-        (MessageType::OrderReopened, _) => ledger.awaits_payment = content.held,
+        (MessageType::OrderReopened, _) => stated.awaits_payment = content.held,
         _ => {}
     }
-    Ok(ledger)
+    Ok(Ledger::from_stored(stated))
 }
 
 /// What could not be applied, in words for a clerk.

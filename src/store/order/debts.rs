@@ -27,7 +27,7 @@ pub(super) struct Columns {
 
 impl Columns {
     pub(super) fn of(ledger: &Ledger) -> Columns {
-        let debt = minor_units(ledger.debt(), ledger.order.minor_digits());
+        let debt = minor_units(ledger.debt(), ledger.order().minor_digits());
         Columns {
             payment_status: ledger.payment_status().as_str(),
             debt,

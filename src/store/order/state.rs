@@ -90,25 +90,24 @@ pub fn save_state(
     now: Timestamp,
 ) -> Result<(), DbError> {
     let given_up_at =
-        (ledger.state == OrderState::Abandoned).then(|| row.given_up_at.unwrap_or(now));
-    let lowered_lines = (!ledger.lowered_lines.is_empty())
-        .then(|| serde_json::json!(ledger.lowered_lines).to_string());
+        (ledger.state() == OrderState::Abandoned).then(|| row.given_up_at.unwrap_or(now));
+    let lowered_lines = (!ledger.lowered_lines().is_empty())
+        .then(|| serde_json::json!(ledger.lowered_lines()).to_string());
     let values = (
-        orders::status.eq(Status::from(ledger.state)),
-        orders::cancelled_by.eq(ledger.state.cancelled_by().map(CancelledBy::as_str)),
+        orders::status.eq(Status::from(ledger.state())),
+        orders::cancelled_by.eq(ledger.state().cancelled_by().map(CancelledBy::as_str)),
         orders::given_up_at.eq(given_up_at),
-        orders::paid_amount.eq(ledger.paid.normalize().to_string()),
+        orders::paid_amount.eq(ledger.paid().normalize().to_string()),
         orders::refunded_amount.eq(ledger.balance().refunded.normalize().to_string()),
-        orders::fulfilment.eq(ledger.fulfilment.as_str()),
-        orders::held.eq(ledger.awaits_payment),
-        orders::on_hold.eq(ledger.on_hold),
-        orders::was_paid_in_full.eq(ledger.was_paid_in_full),
+        orders::fulfilment.eq(ledger.fulfilment().as_str()),
+        orders::held.eq(ledger.awaits_payment()),
+        orders::on_hold.eq(ledger.on_hold()),
+        orders::was_paid_in_full.eq(ledger.was_paid_in_full()),
         orders::returned.eq(ledger
-            .returns
-            .as_ref()
+            .returns()
             .map(|returns| returns.to_json().to_string())),
         orders::lowered_lines.eq(lowered_lines),
-        orders::accepted_unpaid.eq(ledger.accepted_unpaid.map(|amount| amount.to_string())),
+        orders::accepted_unpaid.eq(ledger.accepted_unpaid().map(|amount| amount.to_string())),
         debts::Columns::of(ledger),
         orders::version.eq(row.version + 1),
         orders::updated_at.eq(now),

@@ -73,7 +73,7 @@ impl Ours {
             }
             let ledger = ledger::load(db, tenant_id, &row)?;
             // A payout is compared like a payment, under the name in its memo.
-            for entry in &ledger.refunds {
+            for entry in ledger.refunds() {
                 let Some(id) = entry
                     .refund
                     .external_refund_id
@@ -125,7 +125,7 @@ impl Ours {
             .as_ref()
             .and_then(|check| check.comparison.as_ref());
         let is_settled = self.backlog == Backlog::Empty
-            && (ledger.state.is_in_erp() || ledger.state.is_cancelled());
+            && (ledger.state().is_in_erp() || ledger.state().is_cancelled());
         (is_settled && (last.is_some() || self.row.created_at >= erp.created_at))
             .then(|| ledger.compare_without_sale(last.and_then(|last| last.books.as_ref())))
     }

@@ -74,19 +74,19 @@ pub enum Action {
 /// Returns what has to be done about an order, in order.
 #[must_use]
 pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
-    let lines = sale.match_lines(&facts.ledger.order, &facts.mappings);
+    let lines = sale.match_lines(facts.ledger.order(), &facts.mappings);
     let mut ledger = facts.ledger.clone();
     let mut actions = shipments(sale, &lines, facts, &mut ledger);
-    let is_finish_recorded = ledger.fulfilment == Fulfilment::Shipped
+    let is_finish_recorded = ledger.fulfilment() == Fulfilment::Shipped
         || actions
             .iter()
             .any(|action| matches!(action, Action::Ship(_)));
-    ledger.returns = returns(sale, &lines, &ledger);
-    if ledger.returns != facts.ledger.returns {
-        actions.extend(ledger.returns.clone().map(Action::Return));
+    ledger.assume_returns(returns(sale, &lines, &ledger));
+    if ledger.returns() != facts.ledger.returns() {
+        actions.extend(ledger.returns().cloned().map(Action::Return));
     }
     // An open export or cancellation finds the sale by itself.
-    if !facts.is_current || !(ledger.state.is_in_erp() || ledger.state.is_cancelled()) {
+    if !facts.is_current || !(ledger.state().is_in_erp() || ledger.state().is_cancelled()) {
         return actions;
     }
     let theirs = erp_sale(sale, &lines, facts);
@@ -103,7 +103,7 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
     // After a full refund the shop has settled everything with the customer.
     if is_delivered
         && !is_finish_recorded
-        && ledger.state.is_in_erp()
+        && ledger.state().is_in_erp()
         && !ledger.balance().is_refunded_in_full()
     {
         actions.push(Action::Fulfil);
@@ -151,7 +151,7 @@ fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSal
             || sold
                 .line_id
                 .as_ref()
-                .is_some_and(|line_id| facts.ledger.order.line(line_id).is_some())
+                .is_some_and(|line_id| facts.ledger.order().line(line_id).is_some())
     };
     let others = sale
         .lines
@@ -271,14 +271,14 @@ fn shipments(
                 (tracking.tracking_number, tracking.tracking_url) = (None, None);
             }
             if let Some(known) = ledger
-                .shipments
+                .shipments()
                 .iter()
                 .find(|known| known.external_shipment_id == name)
             {
                 if known.clone().with_tracking(tracking.clone()) != *known {
                     actions.push(Action::Track(name, tracking));
                 }
-            } else if ledger.shipments.len() >= MAX_SHIPMENTS {
+            } else if ledger.shipments().len() >= MAX_SHIPMENTS {
                 left_out.push(name);
             } else {
                 let is_final = is_finished && later.is_empty();
@@ -302,7 +302,7 @@ fn shipments(
                     },
                     last: Some(is_final && part == count),
                 };
-                ledger.shipments.push(shipment.clone());
+                ledger.assume_shipment(shipment.clone());
                 actions.push(Action::Ship(shipment));
             }
         }

@@ -161,7 +161,7 @@ pub struct OurOrder {
 impl OurOrder {
     /// Whether the order is still to be fulfilled, or may be once an operator has decided.
     fn is_active(&self) -> bool {
-        self.ledger.state.is_active()
+        self.ledger.state().is_active()
     }
 }
 

@@ -633,7 +633,7 @@ fn load_our_order(
         .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
     // The later of the ERP's time and ours, so that a doubtful case raises an issue.
     let shipped_at = ledger
-        .shipments
+        .shipments()
         .iter()
         .zip(&shipment_rows)
         .map(|(shipment, row)| {

@@ -107,7 +107,10 @@ fn active_order(db: &mut Db, key: &OrderKey) -> Result<Option<Order>, DbError> {
         return Ok(None);
     };
     let ledger = ledger::load(db, &key.tenant_id, &row)?;
-    Ok(ledger.state.is_active().then_some(ledger.order))
+    Ok(ledger
+        .state()
+        .is_active()
+        .then(|| ledger.into_stored().order))
 }
 
 /// The quantity of a shop's line that is in the ERP or pending, in spite of the order's issues.

@@ -9,7 +9,7 @@ use connector::erp::changes::{Parcel, SoldLine};
 use connector::erp::{Capabilities, ChangedSale};
 use connector::shop::{ShopPayment, ShopRefund, Snapshot, Stage};
 use model::body::Body;
-use model::ledger::{CancelledBy, Fulfilment, Ledger, OrderState};
+use model::ledger::{CancelledBy, Fulfilment, Ledger, OrderState, StoredLedger};
 use model::money::Currency;
 use model::order::Order;
 use model::refund::Refund;
@@ -179,10 +179,10 @@ fn a_cancelled_sale_is_not_followed_while_the_customer_has_a_removed_line() {
 #[test]
 fn another_issue_hides_only_the_differences_that_it_can_explain() {
     use order_service::issues::{Issue, IssueCode as C, IssueList, State};
-    let ledger = Ledger {
+    let ledger = Ledger::from_stored(StoredLedger {
         state: OrderState::Confirmed,
-        ..Ledger::new(order(2))
-    };
+        ..StoredLedger::new(order(2))
+    });
     for (other, state, kinds, is_raised) in [
         (C::RefundNotSent, State::Open, "net_sale", false),
         (C::RefundNotSent, State::Closed, "net_sale", true),
@@ -356,7 +356,7 @@ impl Refunds {
                 "orderId": "o", "externalRefundId": "8", "currency": "EUR", "amount": amount.to_string(),
                 "items": [{"lineId": "1", "qty": 1}],
             }));
-            ledger.adopt_refunds(vec![(
+            ledger.add_refunds_without_split(vec![(
                 Some("ref_8".to_owned()),
                 Refund {
                     refunded_at: Some(at(2)),
@@ -507,13 +507,13 @@ impl ShopCase {
             Ours::CancelledByShop => OrderState::Cancelled(CancelledBy::Shop),
             Ours::CancelledElsewhere => OrderState::Cancelled(CancelledBy::Operator),
         };
-        let ledger = Ledger {
+        let ledger = Ledger::from_stored(StoredLedger {
             state,
             paid: if self.paid { 20.into() } else { Decimal::ZERO },
             fulfilment: self.shipped,
             awaits_payment: self.ours == Ours::Held,
-            ..Ledger::new(order(2))
-        };
+            ..StoredLedger::new(order(2))
+        });
         Some(OurOrder {
             order_id: "ord_1".into(),
             identity: None,
@@ -661,12 +661,12 @@ impl ErpCase {
                 &json!({"orderId": "o", "externalShipmentId": format!("OUT/{id}"), "items": items}),
             )
         };
-        let ledger = Ledger {
+        let ledger = Ledger::from_stored(StoredLedger {
             state: self.state,
             shipments: (1..=recorded).map(shipment).collect(),
             fulfilment: Fulfilment::ALL[usize::try_from(recorded).expect("0 to 2")],
-            ..Ledger::new(order(2))
-        };
+            ..StoredLedger::new(order(2))
+        });
         erp::Facts {
             order_id: "o".into(),
             mappings: order_service::connectors::mapping::Mappings::default(),

@@ -55,7 +55,7 @@ pub fn check(world: &World, order_id: &str, invoice: &str, total: &str) {
     let ledger = ledger::load(db, TENANT, &row).expect("the database works");
     let invoice = json!({"kind": "invoice", "number": invoice, "posted": true, "total": total});
     let books = json!({"total": total, "toInvoice": "0", "reversed": "0", "documents": [invoice]});
-    let lines = ledger.order.items.iter().map(|line| {
+    let lines = ledger.order().items.iter().map(|line| {
         (
             line,
             ErpGoods {

@@ -58,7 +58,7 @@ impl Bookkeeping {
     /// Whether the time has come to invoice an order.
     #[must_use]
     pub fn is_invoice_due(&self, ledger: &Ledger) -> bool {
-        match self.invoice.filter(|_| ledger.state.is_in_erp()) {
+        match self.invoice.filter(|_| ledger.state().is_in_erp()) {
             None => false,
             Some(InvoiceWhen::Shipped) => has_shipped(ledger),
             Some(InvoiceWhen::Paid) => {
@@ -88,7 +88,7 @@ pub fn with_start(options: String, previous: &str, now: Timestamp) -> String {
 /// Whether all has left that will. After a first parcel, a full refund stops the rest for good.
 #[must_use]
 pub fn has_shipped(ledger: &Ledger) -> bool {
-    match ledger.fulfilment {
+    match ledger.fulfilment() {
         Fulfilment::Open => false,
         Fulfilment::Partly => ledger.balance().is_refunded_in_full(),
         Fulfilment::Shipped => true,

@@ -146,7 +146,7 @@ fn value(item: &RefundedLine, order: &Order) -> Decimal {
 impl Ledger {
     /// Splits a further refund. Goods of a line that no edit has lowered are not what was overpaid, so
     /// they stay a credit, as they would if the refund had come before the edit.
-    pub(super) fn split(&self, id: Option<String>, refund: Refund) -> RefundEntry {
+    pub(super) fn split_refund(&self, id: Option<String>, refund: Refund) -> RefundEntry {
         let before = self.balance();
         let after = before.with_refund(refund.amount);
         // Version 0.2 did not record which lines it lowered.
@@ -229,18 +229,10 @@ impl Ledger {
         }
     }
 
-    /// Adds a refund that was booked by hand before the payment, and so moved no money.
-    pub fn adopt_unpaid_refund(&mut self, refund: Refund) {
-        let mut entry = self.split(None, refund);
-        entry.split.repaid = Decimal::ZERO;
-        entry.split.waived = entry.refund.amount;
-        self.refunds.push(entry);
-    }
-
     /// Adds refunds that have no stored split: those from before version 0.3, and those booked by
     /// hand. When they were made is not known, so what the payments lack of the total counts as
     /// refunded before them, if the refunds come to that much.
-    pub fn adopt_refunds(&mut self, refunds: Vec<(Option<String>, Refund)>) {
+    pub fn add_refunds_without_split(&mut self, refunds: Vec<(Option<String>, Refund)>) {
         let overpaid = self.balance().overpaid();
         let sum: Decimal = refunds.iter().map(|(_, refund)| refund.amount).sum();
         let explain_the_rest = !self.was_paid_in_full && self.balance().payable() <= Some(sum);
@@ -255,7 +247,7 @@ impl Ledger {
         let mut places = Vec::new();
         for (place, (id, refund)) in refunds {
             let balance = self.balance();
-            let mut entry = self.split(id, refund);
+            let mut entry = self.split_refund(id, refund);
             let unpaid = balance
                 .payable()
                 .filter(|_| explain_the_rest)

@@ -242,7 +242,7 @@ fn refunds_without_a_stored_split_get_the_same_one() {
             was_paid_in_full: false,
             ..ledger.clone()
         };
-        old.adopt_refunds(
+        old.add_refunds_without_split(
             ledger
                 .refunds
                 .iter()

@@ -177,7 +177,7 @@ impl Session<'_> {
             let is_needed = entry.credit().is_some() && sale.books.note_of(entry).is_none();
             (is_needed && newest.status == Status::Cancelled).then_some(newest.id)
         };
-        let ids: Vec<i64> = goal.ledger.refunds.iter().filter_map(cancelled).collect();
+        let ids: Vec<i64> = goal.ledger.refunds().iter().filter_map(cancelled).collect();
         if !ids.is_empty() {
             self.check_may_credit().await?;
             self.press(
@@ -242,7 +242,7 @@ impl Session<'_> {
         let entry = missing.entry;
         let earlier = goal
             .ledger
-            .refunds
+            .refunds()
             .iter()
             .take_while(|other| other.id != entry.id);
         let earlier: Vec<Refund> = earlier.filter_map(RefundEntry::credit).collect();

@@ -76,7 +76,7 @@ pub(super) fn plan<'a>(
     // What Odoo has belongs first to its own refund, then to those booked by hand, then to the oldest.
     let mut entries: Vec<&RefundEntry> = goal
         .ledger
-        .refunds
+        .refunds()
         .iter()
         .filter(|entry| entry.credit().is_some())
         .collect();

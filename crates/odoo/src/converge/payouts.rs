@@ -89,9 +89,9 @@ impl Session<'_> {
     ) -> Result<bool, Failure> {
         let mut is_locked = false;
         let payments = self.read_payments(goal, sale).await?;
-        let plan = missing(&goal.ledger.refunds, refund_ids, &payments);
+        let plan = missing(goal.ledger.refunds(), refund_ids, &payments);
         let digits = goal.order.minor_digits() as usize;
-        let repeated = repeated_by_staff(&goal.ledger.refunds, &payments);
+        let repeated = repeated_by_staff(goal.ledger.refunds(), &payments);
         if repeated > Decimal::ZERO {
             problems.add(format!(
                 "{repeated:.digits$} {} more are booked as paid out than the shop has refunded; if staff have booked a \
@@ -216,7 +216,7 @@ impl Session<'_> {
         let own = posted(&payments, |payment| {
             payment.role == Role::Payout(refund_id.to_owned())
         });
-        let refunded: Decimal = goal.ledger.refunds.iter().map(returned).sum();
+        let refunded: Decimal = goal.ledger.refunds().iter().map(returned).sum();
         let surplus =
             own.min(posted(&payments, |payment| payment.role != Role::Received) - refunded);
         if surplus > Decimal::ZERO {
@@ -276,7 +276,7 @@ impl Session<'_> {
                     let text = record.text("memo").unwrap_or_default();
                     let refund = goal
                         .ledger
-                        .refunds
+                        .refunds()
                         .iter()
                         .find(|entry| memo(&sale.record, &payout_name(entry)) == text);
                     refund
@@ -302,7 +302,7 @@ impl Session<'_> {
             })
         };
         let mut payments: Vec<Payment> = records.iter().filter_map(payment).collect();
-        if !goal.ledger.refunds.is_empty() {
+        if !goal.ledger.refunds().is_empty() {
             let outflows = self
                 .read_outflows(sale, &journal_entries(sale, &payments))
                 .await?;

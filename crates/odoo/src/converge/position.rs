@@ -80,7 +80,7 @@ impl Position<'_> {
         let linkable: Decimal = self
             .goal
             .ledger
-            .refunds
+            .refunds()
             .iter()
             .map(|entry| self.linkable(entry))
             .sum();
@@ -122,7 +122,7 @@ impl Position<'_> {
             credited: self.qty_in(
                 self.goal
                     .ledger
-                    .refunds
+                    .refunds()
                     .iter()
                     .flat_map(|entry| &entry.split.items),
             ),

@@ -40,13 +40,13 @@ impl<'a> Plan<'a> {
             .any(|code| self.find(*code, State::Open).is_some());
         let merged = baseline
             .filter(|_| ours.has_corrected_address && !has_issue)
-            .map(|baseline| with_our_addresses(&ours.ledger.order, baseline, wanted));
+            .map(|baseline| with_our_addresses(ours.ledger.order(), baseline, wanted));
         let wanted = &self.as_first_read(ours, baseline, merged.as_ref().unwrap_or(wanted));
-        let changes = self.differences(ours, &ours.ledger.order, wanted);
+        let changes = self.differences(ours, ours.ledger.order(), wanted);
         if changes.is_empty() {
             let was_changed_by_hand = self.find(IssueCode::OrderChanged, State::Closed).is_some()
                 && !self.has_submitted(|step| matches!(step, Step::Amend(_)));
-            if was_changed_by_hand && shop_has_changed && ours.ledger.state.is_in_erp() {
+            if was_changed_by_hand && shop_has_changed && ours.ledger.state().is_in_erp() {
                 self.raise(Issue::new(IssueCode::ChangeReverted).subject(event_id));
             }
             return;
@@ -79,13 +79,13 @@ impl<'a> Plan<'a> {
             .corrected_at
             .is_some_and(|at| at > self.facts.received_at || baseline.is_none());
         let restores_old_address = ours.has_corrected_address
-            && restores_address(&ours.ledger.order, baseline.unwrap_or(wanted), wanted);
+            && restores_address(ours.ledger.order(), baseline.unwrap_or(wanted), wanted);
         let would_undo_correction = correction_may_be_newer || restores_old_address;
         if conflict.is_some() || would_undo_correction {
             let issue = issue(IssueCode::ChangeConflict);
             let advice = "The old address is the corrected one, so check which is right.";
             let is_about_address =
-                ours.has_corrected_address && restores_address(&ours.ledger.order, wanted, wanted);
+                ours.has_corrected_address && restores_address(ours.ledger.order(), wanted, wanted);
             return self.raise(if is_about_address {
                 issue.detail(advice)
             } else {
@@ -93,11 +93,12 @@ impl<'a> Plan<'a> {
             });
         }
         let mut ambiguous = self.facts.current.ambiguous_lines.iter();
-        if let Some(line) = ambiguous.find(|line| !has_same_goods(line, &ours.ledger.order, wanted))
+        if let Some(line) =
+            ambiguous.find(|line| !has_same_goods(line, ours.ledger.order(), wanted))
         {
             return self.raise(issue(IssueCode::OrderChanged).detail(&line.detail));
         }
-        let step = if ours.ledger.state.is_in_erp() {
+        let step = if ours.ledger.state().is_in_erp() {
             Step::Amend(ours.version)
         } else {
             Step::Replace(ours.version)
@@ -112,12 +113,12 @@ impl<'a> Plan<'a> {
         let mut differences = diff::between(old, new);
         differences.retain(|difference| match difference.field {
             // Ignore a renamed SKU after the export: the sale's line already has its product.
-            Field::Sku => !ours.ledger.state.is_in_erp(),
+            Field::Sku => !ours.ledger.state().is_in_erp(),
             // Amend the hold only if no payment will end it: after a switch to cash on delivery, or
             // if the payment was lower by a refund that we have not stored.
             Field::Hold => {
-                ours.ledger.awaits_payment
-                    && (self.facts.current.payment.is_none() || !ours.ledger.paid.is_zero())
+                ours.ledger.awaits_payment()
+                    && (self.facts.current.payment.is_none() || !ours.ledger.paid().is_zero())
             }
             _ => true,
         });
@@ -130,11 +131,11 @@ impl<'a> Plan<'a> {
         // Changes are not compared while an order is cancelled, being cancelled, or refunded in full.
         let was_skipped = matches!(previous.stage, Stage::Cancelled | Stage::Refunded)
             || self.has_submitted(|step| matches!(step, Step::Reopen(_)))
-            || ours.ledger.state.cancelled_by().is_some()
+            || ours.ledger.state().cancelled_by().is_some()
             || self.has(IssueCode::RefundedButShipped)
             || self.has(IssueCode::OrderReopened)
             || self.has(IssueCode::ReopenWaiting);
-        let is_back = ours.ledger.state.is_in_erp() || ours.reopened_version.is_some();
+        let is_back = ours.ledger.state().is_in_erp() || ours.reopened_version.is_some();
         previous
             .order
             .as_ref()

@@ -59,7 +59,7 @@ impl Plan<'_> {
             .is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
         // Do not cancel a shipped order that the shop has deleted: shops delete old orders.
         let is_old_news =
-            current.deleted && previous.is_none() && ours.ledger.fulfilment != Fulfilment::Open;
+            current.deleted && previous.is_none() && ours.ledger.fulfilment() != Fulfilment::Open;
         let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
         let is_refunded =
             !is_old_news && !is_cancelled && self.is_refunded_before_delivery(ours, refunds);
@@ -67,7 +67,7 @@ impl Plan<'_> {
         let obstacle = (is_refunded && !is_called_off).then(|| obstacle_to_cancelling(ours));
         // An order that is ending needs no edit, unless the money to be recorded depends on it.
         let has_new_money =
-            is_refunded || (current.payment.is_some() && ours.ledger.paid.is_zero());
+            is_refunded || (current.payment.is_some() && ours.ledger.paid().is_zero());
         let needs_total = has_new_money && !self.has_same_total(ours);
         if current.deleted || ((is_cancelled || is_refunded) && !needs_total) {
             self.keep(CHANGE_ISSUES);
@@ -82,14 +82,14 @@ impl Plan<'_> {
         }
         let cancels = is_cancelled || is_called_off;
         // The payment goes first, because an ERP may not take it for a cancelled sale.
-        if !(cancels && ours.ledger.state == OrderState::Rejected) {
+        if !(cancels && ours.ledger.state() == OrderState::Rejected) {
             self.pay(ours, refunds);
         }
         if cancels {
             self.cancel(ours);
         } else if current.deleted {
             self.check_deleted(ours);
-        } else if current.stage == Stage::Failed && !ours.ledger.awaits_payment {
+        } else if current.stage == Stage::Failed && !ours.ledger.awaits_payment() {
             self.raise(
                 Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref()),
             );
@@ -104,7 +104,7 @@ impl Plan<'_> {
     }
 
     pub(super) fn has_same_total(&self, ours: &OurOrder) -> bool {
-        self.facts.current.total.map(|(total, _)| total) == ours.ledger.order.gross()
+        self.facts.current.total.map(|(total, _)| total) == ours.ledger.order().gross()
     }
 
     /// The balance once the shop's refunds are all recorded.
@@ -118,7 +118,7 @@ impl Plan<'_> {
     /// changes, and ends after them.
     fn follow_hold(&mut self, ours: &OurOrder, on_hold: bool) {
         let current = &self.facts.current;
-        if ours.ledger.on_hold == on_hold
+        if ours.ledger.on_hold() == on_hold
             || !ours.is_active()
             || current.deleted
             || matches!(current.stage, Stage::Cancelled | Stage::Failed)
@@ -154,7 +154,7 @@ impl Plan<'_> {
         if let Some(issue) = decision::cancel_declined(&ours.ledger) {
             self.raise(issue);
         }
-        if ours.ledger.state != OrderState::CancelDeclined(CancelledBy::Shop)
+        if ours.ledger.state() != OrderState::CancelDeclined(CancelledBy::Shop)
             || current.deleted
             || self.expected_balance(ours).is_refunded_in_full()
         {
@@ -193,7 +193,7 @@ impl Plan<'_> {
         // Version 0.2 took the refund of a completed order for a return. That sale stays settled.
         let was_settled = current.completed
             && current.stage == Stage::Refunded
-            && ours.ledger.state == OrderState::Confirmed
+            && ours.ledger.state() == OrderState::Confirmed
             && ours.has_only_old_refunds
             && self.unrecorded_refunds(ours).is_zero();
         // If operators have booked all the refunds, they have dealt with the order, too.
@@ -256,8 +256,8 @@ impl Plan<'_> {
             ..
         } = self.facts;
         let is_due = shop.is_notified
-            && ours.ledger.fulfilment == Fulfilment::Shipped
-            && (ours.ledger.state.is_in_erp() || ours.ledger.state == OrderState::Accepted)
+            && ours.ledger.fulfilment() == Fulfilment::Shipped
+            && (ours.ledger.state().is_in_erp() || ours.ledger.state() == OrderState::Accepted)
             && current.stage == Stage::Purchased
             && current.payment.is_some()
             && !(current.completed || current.deleted);
@@ -278,7 +278,7 @@ impl Plan<'_> {
 
 /// An order of virtual products has no shipment, and so no date.
 fn was_shipped_by(ours: &OurOrder, moment: Timestamp) -> bool {
-    ours.ledger.fulfilment == Fulfilment::Shipped && ours.shipped_at.is_none_or(|at| at <= moment)
+    ours.ledger.fulfilment() == Fulfilment::Shipped && ours.shipped_at.is_none_or(|at| at <= moment)
 }
 
 /// Why an operator has to decide whether a fully refunded order is cancelled.

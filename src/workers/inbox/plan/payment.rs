@@ -23,7 +23,7 @@ const WAITING: &[IssueCode] = &[
 
 impl Plan<'_> {
     pub(super) fn pay(&mut self, ours: &OurOrder, refunds: &Refunds) {
-        if !ours.ledger.paid.is_zero() {
+        if !ours.ledger.paid().is_zero() {
             return;
         }
         if self.is_payment_left_to_operator(ours) {
@@ -43,7 +43,7 @@ impl Plan<'_> {
                 .amount(amount, currency)
                 .paid_at(payment.paid_at)
         };
-        match ours.ledger.state {
+        match ours.ledger.state() {
             _ if amount <= Decimal::ZERO && !is_uncertain => {}
             OrderState::Cancelled(_) if ours.erased || !self.is_payment_news() => {}
 
@@ -84,8 +84,8 @@ impl Plan<'_> {
     /// that is still open when the shop's change makes the order fit.
     fn is_payment_left_to_operator(&self, ours: &OurOrder) -> bool {
         let fits = |(amount, currency): (Decimal, Currency)| {
-            (ours.ledger.state.is_in_erp() || ours.ledger.state == OrderState::Accepted)
-                && ours.ledger.order.currency == currency.code()
+            (ours.ledger.state().is_in_erp() || ours.ledger.state() == OrderState::Accepted)
+                && ours.ledger.order().currency == currency.code()
                 && ours
                     .ledger
                     .balance()
@@ -123,7 +123,7 @@ impl Plan<'_> {
         refund: &ShopRefund,
         payment: &ShopPayment,
     ) -> bool {
-        let mut stored = ours.ledger.refunds.iter().map(|entry| &entry.refund);
+        let mut stored = ours.ledger.refunds().iter().map(|entry| &entry.refund);
         let stored = stored.find(|stored| stored.external_refund_id.as_ref() == Some(&refund.id));
         let fetched_at = self
             .fetched_refund(&refund.id)

@@ -12,7 +12,7 @@ impl Plan<'_> {
         if !self.facts.current.anonymized {
             return theirs.clone();
         }
-        let ours = &ours.ledger.order;
+        let ours = ours.ledger.order();
         let Order {
             currency,
             mut items,
@@ -51,7 +51,7 @@ impl Plan<'_> {
             .shop
             .reading_changed_at
             .is_some_and(|at| ours.created_at <= at);
-        let ours = &ours.ledger.order;
+        let ours = ours.ledger.order();
         for line in &mut order.items {
             let Some(known) = line.line_id.as_ref().and_then(|id| ours.line(id)) else {
                 continue;

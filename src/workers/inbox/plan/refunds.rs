@@ -271,7 +271,7 @@ impl<'a> Plan<'a> {
             .sum();
         let by_hand = ours
             .ledger
-            .refunds
+            .refunds()
             .iter()
             .filter(|entry| entry.id.is_none());
         (unsent - by_hand.map(|entry| entry.refund.amount).sum::<Decimal>()).max(Decimal::ZERO)
@@ -341,7 +341,7 @@ impl<'a> Plan<'a> {
         let Some((refund, (_, currency))) = refund.zip(current.total) else {
             return issue;
         };
-        issue.params.before_payment = ours.ledger.paid.is_zero()
+        issue.params.before_payment = ours.ledger.paid().is_zero()
             && current
                 .payment
                 .as_ref()

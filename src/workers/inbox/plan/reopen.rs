@@ -36,7 +36,7 @@ impl Plan<'_> {
             return self.keep(REOPEN_ISSUES);
         }
         let was = previous.as_ref().map(|previous| previous.stage);
-        let is_certain = ours.ledger.state.cancelled_by() == Some(CancelledBy::Shop)
+        let is_certain = ours.ledger.state().cancelled_by() == Some(CancelledBy::Shop)
             || self.has(IssueCode::ReopenWaiting)
             || was.is_some_and(|stage| !matches!(stage, Stage::Purchased | Stage::Unknown));
         if is_certain {
@@ -60,7 +60,7 @@ impl Plan<'_> {
         balance.total = balance
             .total
             .max(self.facts.current.total.map(|(total, _)| total));
-        let issue = match ours.ledger.state {
+        let issue = match ours.ledger.state() {
             OrderState::Abandoned => impossible("An operator has abandoned it."),
             OrderState::Cancelling(_) if !erp.reopens => {
                 impossible("This kind of ERP cannot reopen an order.")

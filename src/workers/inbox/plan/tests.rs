@@ -3,7 +3,7 @@
 
 use chrono::TimeDelta;
 use connector::shop::{ShopPayment, ShopRefundLine};
-use model::ledger::{CancelledBy, Event, Fulfilment, Ledger, OrderState};
+use model::ledger::{CancelledBy, Event, Fulfilment, Ledger, OrderState, StoredLedger};
 use model::order::Order;
 use serde_json::{Value, json};
 
@@ -216,8 +216,17 @@ impl Facts {
         }
     }
 
+    /// Changes what is stored of our order's ledger.
+    fn stored(self, change: impl FnOnce(&mut StoredLedger)) -> Facts {
+        self.here(|ours| {
+            let mut stored = ours.ledger.clone().into_stored();
+            change(&mut stored);
+            ours.ledger = Ledger::from_stored(stored);
+        })
+    }
+
     fn state(self, state: OrderState) -> Facts {
-        self.here(|ours| ours.ledger.state = state)
+        self.stored(|ledger| ledger.state = state)
     }
 
     /// Our order has a refund for half of its goods.
@@ -234,9 +243,8 @@ impl Facts {
     }
 
     fn shipped(self, hours: i64) -> Facts {
-        self.here(|ours| {
-            (ours.ledger.fulfilment, ours.shipped_at) = (Fulfilment::Shipped, Some(at(hours)))
-        })
+        self.stored(|ledger| ledger.fulfilment = Fulfilment::Shipped)
+            .here(|ours| ours.shipped_at = Some(at(hours)))
     }
 
     fn issue(mut self, issue: Issue, state: State) -> Facts {
@@ -407,7 +415,7 @@ fn stale_snapshots_and_reused_ids() {
 fn changes() {
     let edited = || in_sync().total(25);
     let exported = || edited().state(OrderState::Confirmed);
-    let corrected = |hours| in_sync().here(|ours| (ours.ledger.order, ours.corrected_at) = (order(30), Some(at(hours))));
+    let corrected = |hours| in_sync().stored(|ledger| ledger.order = order(30)).here(|ours| ours.corrected_at = Some(at(hours)));
     let rejected = edited().submitted(Step::Replace(1), Some(Code::OrderNotReplaceable));
     check(vec![
         ("no change", in_sync(), ""),
@@ -440,7 +448,7 @@ fn corrected_addresses() {
     };
     // The shop had Bon, which was corrected to Bonn here.
     let corrected = |facts: Facts, company, city| {
-        let facts = facts.here(|ours| (ours.ledger.order.shipping_address, ours.has_corrected_address) = (address("A", "Bonn"), true));
+        let facts = facts.stored(|ledger| ledger.order.shipping_address = address("A", "Bonn")).here(|ours| ours.has_corrected_address = true);
         facts.with(|facts| {
             facts.previous.as_mut().unwrap().order.as_mut().unwrap().shipping_address = address("A", "Bon");
             facts.current.order.as_mut().unwrap().shipping_address = address(company, city);
@@ -464,7 +472,7 @@ fn corrected_addresses() {
 fn cancellation_and_deletion() {
     let cancelled = || in_sync().stage(Stage::Cancelled);
     let incomplete = |facts: Facts| facts.with(|facts| facts.current.incomplete = true);
-    let gift_card = in_sync().fully_refunded().here(|ours| ours.ledger.order.items[0].kind = model::order::LineKind::GiftCard);
+    let gift_card = in_sync().fully_refunded().stored(|ledger| ledger.order.items[0].kind = model::order::LineKind::GiftCard);
     check(vec![
         ("cancelled", cancelled(), "cancel"),
         ("paid, refunded and cancelled at once", cancelled().paid(false).refund("9", 5), "paid(20) cancel refund-9"),
@@ -530,7 +538,7 @@ fn goods() {
         ("a new SKU before the export", renamed(), "change-1"),
         ("a new SKU after it", renamed().state(OrderState::Confirmed), ""),
         ("paid after shipping", shipped().paid(true), "paid(20) fulfil-1"),
-        ("only once", shipped().paid(true).here(|ours| ours.ledger.paid = 20.into()).submitted(Step::Fulfil(0), None), ""),
+        ("only once", shipped().paid(true).stored(|ledger| ledger.paid = 20.into()).submitted(Step::Fulfil(0), None), ""),
         ("refunded before shipping", refunded_early(), ""),
         ("and the ERP keeps the goods on the delivery", on_the_delivery(), "!refunded_goods_open"),
         ("and has shipped them since", in_sync().shipped(6).open(C::RefundedGoodsOpen), "!refunded_goods_open"),
@@ -544,10 +552,10 @@ fn payments() {
     let paid = || in_sync().paid(false);
     let transfer = || in_sync().paid(true).refund("9", 5);
     let of = |code, amount: u32| Issue::new(code).amount(amount.into(), euro());
-    let replaced = |state| paid().total(25).then().here(|ours| ours.ledger.order = order(25)).issue(of(C::PaymentMismatch, 25), state);
+    let replaced = |state| paid().total(25).then().stored(|ledger| ledger.order = order(25)).issue(of(C::PaymentMismatch, 25), state);
     check(vec![
         ("paid", paid(), "paid(20)"),
-        ("only once", paid().here(|ours| ours.ledger.paid = 20.into()), ""),
+        ("only once", paid().stored(|ledger| ledger.paid = 20.into()), ""),
         ("edited and paid", paid().total(25), "change-1 paid(25)"),
         ("a card pays before any refund", paid().refund("9", 5), "paid(20) refund-9"),
         ("a transfer pays after it", transfer(), "refund-9 paid(15)"),

@@ -140,7 +140,7 @@ fn refunds_are_split_by_the_balance() {
             let ledger = ledger::load(&mut db, TENANT, &row.expect("the fixture has it"))
                 .expect("it is readable");
             let balance = ledger.balance();
-            let mugs = ledger.goods_of(&ledger.order.items[0]).due();
+            let mugs = ledger.goods_of(&ledger.order().items[0]).due();
             let figures = [
                 balance.repaid,
                 balance.credited(),

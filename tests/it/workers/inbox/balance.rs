@@ -62,7 +62,7 @@ fn assert_settled(world: &World, net_sale: u32, mugs_to_ship: u32) {
     assert_eq!(ledger.balance().net_sale(), Some(net_sale.into()));
     assert_eq!(ledger.balance().owed(), Some(0.into()));
     assert_eq!(
-        ledger.goods_of(&ledger.order.items[0]).open(),
+        ledger.goods_of(&ledger.order().items[0]).open(),
         mugs_to_ship.into()
     );
     assert_eq!(codes(world), NO_ISSUES);

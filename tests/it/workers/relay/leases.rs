@@ -247,7 +247,7 @@ on_both_databases! {
         world.database().execute("UPDATE outbox SET state = 'delivered', lease_token = NULL WHERE state = 'leased'");
         shop.post("/v1/refunds", "second", &refund).await.expect(201);
         let amendment = take(Destination::Erp).pop().expect("the first refund has arrived");
-        assert_eq!(amendment.ledger.expect("the order has changed").refunds.len(), 2);
+        assert_eq!(amendment.ledger.expect("the order has changed").refunds().len(), 2);
         assert_eq!(take(Destination::Refunds).len(), 0);
     }
 }

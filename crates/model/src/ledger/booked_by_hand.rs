@@ -1,0 +1,101 @@
+//! Money that staff have entered in the ERP themselves. It counts in the balance, and the service
+//! never sends it.
+
+use rust_decimal::Decimal;
+
+use super::Ledger;
+use crate::refund::Refund;
+use crate::time::Timestamp;
+
+/// A payment or a refund of the shop that was booked by hand. Amounts are in the order's currency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BookedByHand {
+    /// The payment that the shop has reported for the order.
+    Payment {
+        /// What the customer has paid.
+        amount: Decimal,
+        /// When the customer paid, if the shop has said so.
+        paid_at: Option<Timestamp>,
+    },
+    /// A refund of this amount that was granted before the payment, and so moved no money.
+    RefundBeforePayment(Decimal),
+    /// Any other refund, of this amount.
+    Refund(Decimal),
+}
+
+impl Ledger {
+    /// Adds money that was booked by hand. Nothing is rejected, because the ERP has it already.
+    pub fn add_booked_by_hand(&mut self, bookings: impl IntoIterator<Item = BookedByHand>) {
+        let paid_before = self.paid;
+
+        let mut refunds = Vec::new();
+        for booking in bookings {
+            match booking {
+                BookedByHand::Payment { amount, paid_at } => {
+                    self.add_payment_booked_by_hand(amount, paid_at);
+                }
+                BookedByHand::RefundBeforePayment(amount) => self.add_waived_refund(amount),
+                BookedByHand::Refund(amount) => refunds.push((None, self.refund_of_amount(amount))),
+            }
+        }
+
+        // These refunds come last, because their split depends on what was paid.
+        self.add_refunds_without_split(refunds);
+
+        // A shop's payment covers the whole order as it was at that time. If the payment does not
+        // cover the order now, the order has been raised since.
+        let has_added_payment = self.paid != paid_before;
+        if has_added_payment && !self.balance().is_paid() {
+            self.was_paid_in_full = true;
+        }
+    }
+
+    /// Counts the shop's payment, which was booked by hand, as far as the order's total explains it.
+    ///
+    /// The order costs 100 here, and the payment is 130. The shop has raised the order, and that
+    /// edit has not reached the ledger. So 100 count as paid, and 30 wait in `paid_ahead` for the
+    /// edit. Otherwise the ledger would ask for a refund of 30.
+    fn add_payment_booked_by_hand(&mut self, amount: Decimal, paid_at: Option<Timestamp>) {
+        // A shop reports one payment for an order. If the ledger has a payment, it is the same one.
+        if self.paid.is_zero() {
+            self.unwaive_refunds_made_after(paid_at, amount);
+            self.paid = match self.balance().payable() {
+                Some(unpaid) => unpaid.min(amount),
+                None => amount,
+            };
+        }
+
+        // No edit reaches a cancelled order, and the customer has to get the whole payment back.
+        if self.state.is_cancelled() {
+            self.paid = self.paid.max(amount);
+        }
+
+        if self.balance().is_paid() {
+            self.awaits_payment = false;
+        }
+        self.paid_ahead = (amount - self.paid).max(Decimal::ZERO);
+    }
+
+    /// Adds a refund that was booked by hand before the payment. Such a refund moved no money, so
+    /// all of it is waived, and none of it is a repayment.
+    fn add_waived_refund(&mut self, amount: Decimal) {
+        let mut entry = self.split_refund(None, self.refund_of_amount(amount));
+        entry.split.repaid = Decimal::ZERO;
+        entry.split.waived = amount;
+
+        self.refunds.push(entry);
+    }
+
+    /// A refund of which only the amount is known.
+    fn refund_of_amount(&self, amount: Decimal) -> Refund {
+        Refund {
+            order_id: String::new(),
+            amount,
+            currency: self.order.currency.clone(),
+            external_refund_id: None,
+            reason: None,
+            items: Vec::new(),
+            refunded_at: None,
+        }
+    }
+}
