@@ -4,7 +4,7 @@
 //!
 //! This command has no route. Like `orders.put`, it takes the whole order and needs `If-Match`.
 
-use model::ledger::Event;
+use model::ledger::LedgerEvent;
 use model::order::Order;
 use model::order::id::ORDER_ID;
 
@@ -55,7 +55,7 @@ impl Command for AmendOrder {
             tx.db,
             &tx.request.tenant_id,
             &row,
-            Event::Amended(self.order),
+            LedgerEvent::Amended(self.order),
         )?;
         check_message_limit(tx, &row)?;
         let has_message = update.notify_erp(tx.db, cause(tx))?;

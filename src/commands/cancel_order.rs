@@ -2,7 +2,7 @@
 //! withdrawn in the same transaction. Otherwise a cancellation is queued, which the ERP may
 //! decline.
 
-use model::ledger::{Event, StateEvent};
+use model::ledger::{LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
@@ -71,7 +71,7 @@ impl Command for CancelOrder {
             tx.db,
             tenant_id,
             &order,
-            Event::State(StateEvent::Withdrawn(by)),
+            LedgerEvent::State(StateEvent::Withdrawn(by)),
         )?;
         if order.state().is_in_erp()
             && outbox::count_of_order(tx.db, tenant_id, &order.order_id)? >= MAX_MESSAGES
@@ -99,7 +99,7 @@ impl Command for CancelOrder {
             )?;
         }
         if is_queued {
-            let requested = Event::State(StateEvent::CancelRequested(by));
+            let requested = LedgerEvent::State(StateEvent::CancelRequested(by));
             update =
                 Update::of_ledger(tx.db, tenant_id, &order, update.before().clone(), requested)?;
         }

@@ -2,7 +2,7 @@
 //!
 //! This command has no route. The ERP poller submits it.
 
-use model::ledger::{Event, StateEvent};
+use model::ledger::{LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
@@ -46,7 +46,7 @@ impl Command for CancelledAtErp {
             tx.db,
             &tx.request.tenant_id,
             &order,
-            Event::State(StateEvent::CancelledInErp),
+            LedgerEvent::State(StateEvent::CancelledInErp),
         )?
         .save(tx.db, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;

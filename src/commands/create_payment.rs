@@ -1,7 +1,7 @@
 //! `payments.create`: records a full or partial payment. The payment, the order's paid amount and
 //! the outbox message for the ERP commit together.
 
-use model::ledger::Event;
+use model::ledger::LedgerEvent;
 
 use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order};
 use crate::body::Body;
@@ -44,7 +44,7 @@ impl Command for CreatePayment {
             tx.db,
             &tx.request.tenant_id,
             &order,
-            Event::Paid(payment_id.clone(), self.0.clone()),
+            LedgerEvent::Paid(payment_id.clone(), self.0.clone()),
         )?;
         check_message_limit(tx, &order)?;
         let row = PaymentRow {

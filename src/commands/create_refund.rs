@@ -1,7 +1,7 @@
 //! `refunds.create`: records money returned to the customer. The refund, the order's refunded
 //! amount and the outbox message for the ERP commit together.
 
-use model::ledger::{Event, Ledger};
+use model::ledger::{Ledger, LedgerEvent};
 use sha2::{Digest, Sha256};
 
 use super::{Command, Method, Spec, cause, is_from_inbox, lock_order};
@@ -52,7 +52,7 @@ impl Command for CreateRefund {
         reject_large_messages(tx, &order)?;
 
         let refund_id = self.refund_id(&tx.request.tenant_id, &order);
-        let event = Event::Refunded(refund_id.clone(), self.0.clone());
+        let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
         let ledger = ledger::load(tx.db, &tx.request.tenant_id, &order)?;
         self.reject_unknown_lines(tx, &ledger)?;
         let update = Update::of_ledger(tx.db, &tx.request.tenant_id, &order, ledger, event)?;

@@ -1,6 +1,6 @@
 //! `shipments.create`: records that all or part of an order has shipped, and notifies the shop.
 
-use model::ledger::{Event, Ledger};
+use model::ledger::{Ledger, LedgerEvent};
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
@@ -45,7 +45,7 @@ impl Command for CreateShipment {
         self.reject_duplicate(&order, &known)?;
         let ledger = ledger::load(tx.db, tenant_id, &order)?;
         let (shipment, is_last) = self.with_items(&order, &ledger)?;
-        let event = Event::Shipped(Shipment {
+        let event = LedgerEvent::Shipped(Shipment {
             last: Some(is_last),
             ..shipment.clone()
         });

@@ -4,7 +4,7 @@
 //! This command has no route. The ERP poller submits it, and so does the inbox when a shipped order
 //! can be completed in the shop only after a later payment or refund.
 
-use model::ledger::Event;
+use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
@@ -42,7 +42,7 @@ impl Command for FulfilOrder {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
-        let update = Update::new(tx.db, &tx.request.tenant_id, &order, Event::Fulfilled)?;
+        let update = Update::new(tx.db, &tx.request.tenant_id, &order, LedgerEvent::Fulfilled)?;
         check_message_limit(tx, &order)?;
         update.save(tx.db, tx.now)?;
         let has_message =

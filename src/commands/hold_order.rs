@@ -2,7 +2,7 @@
 //!
 //! This command has no route. The inbox submits it.
 
-use model::ledger::Event;
+use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
@@ -53,7 +53,7 @@ impl Command for HoldOrder {
             tx.db,
             &tx.request.tenant_id,
             &order,
-            Event::Held(self.on_hold),
+            LedgerEvent::Held(self.on_hold),
         )?;
         check_message_limit(tx, &order)?;
         update.save(tx.db, tx.now)?;

@@ -1,7 +1,7 @@
 //! `orders.put`: creates or replaces an order with an id that the client chose. A required
 //! precondition says which, so that no client overwrites a version it has not seen.
 
-use model::ledger::Event;
+use model::ledger::LedgerEvent;
 use model::order::Order;
 use model::order::id::{ORDER_ID, may_be_chosen};
 
@@ -102,7 +102,7 @@ impl PutOrder {
             tx.db,
             &tx.request.tenant_id,
             &old,
-            Event::Replaced(Box::new(self.order.clone())),
+            LedgerEvent::Replaced(Box::new(self.order.clone())),
         )?;
         check_message_limit(tx, &old)?;
         let has_message = if old.status == Status::Rejected {

@@ -3,7 +3,7 @@
 //!
 //! This command has no route. The inbox submits it. Released reservations stay released.
 
-use model::ledger::{Event, Ledger, StateEvent};
+use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::create_order::new_order;
@@ -53,7 +53,7 @@ impl Command for ReopenOrder {
             tx.db,
             tenant_id,
             &row,
-            Event::State(StateEvent::Reopened { is_exported }),
+            LedgerEvent::State(StateEvent::Reopened { is_exported }),
         )?;
         if row.erased_at.is_some() {
             return reject("Its personal data was erased.");

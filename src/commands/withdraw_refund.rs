@@ -3,7 +3,7 @@
 //!
 //! This command has no route. The inbox submits it.
 
-use model::ledger::Event;
+use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
@@ -64,7 +64,7 @@ impl Command for WithdrawRefund {
             tx.db,
             tenant_id,
             &order,
-            Event::RefundDeleted(row.refund_id.clone()),
+            LedgerEvent::RefundDeleted(row.refund_id.clone()),
         )?;
         refund::delete(tx.db, &row)?;
         update.save(tx.db, tx.now)?;

@@ -169,7 +169,7 @@ impl CheckView {
             D::CancelledSale => Some("The sale is cancelled, and the customer has goods."),
             D::NotStopped => Some("The order may not ship, and the ERP ships it."),
             D::NotReleased => Some("The order may ship, and the ERP holds it back."),
-            D::UnsettledReturn => {
+            D::OutstandingReturn => {
                 Some("Goods have come back, and are neither refunded nor sent again.")
             }
             D::Shortfall | D::Excess | D::NetSale | D::Payment | D::Payer => None,

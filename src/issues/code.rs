@@ -1,7 +1,7 @@
 //! The codes of shop issues, and the texts that are rendered from them. Only codes and parameters
 //! are stored, so a text can be reworded freely.
 
-use model::order::diff::{self, Difference};
+use model::order::diff::{self, OrderChange};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -285,7 +285,7 @@ pub struct Params {
     pub detail: Option<String>,
     /// The old and new values of a changed order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub changes: Vec<Difference>,
+    pub changes: Vec<OrderChange>,
     /// The ERP's number of the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub erp_reference: Option<String>,
@@ -370,8 +370,8 @@ impl Issue {
 
     /// Sets [`Params::changes`] to the first 50, and [`Params::value`] to their description.
     #[must_use]
-    pub fn changes(mut self, changes: &[Difference]) -> Issue {
-        let limited = |change: &Difference| Difference {
+    pub fn changes(mut self, changes: &[OrderChange]) -> Issue {
+        let limited = |change: &OrderChange| OrderChange {
             old: truncated(&change.old),
             new: truncated(&change.new),
             ..change.clone()

@@ -2,9 +2,10 @@
 //! I/O and no clock, so the simulation runs the same code as the service.
 
 use model::ledger::{
-    CancelledBy, Event, Fulfilment, Ledger, OrderState, RefundEntry, Rejection, StateEvent, Stop,
+    CancelledBy, Fulfilment, Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry,
+    StateEvent, Stop,
 };
-use model::order::diff::{self, Difference, Field};
+use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
 use crate::connectors::{Capabilities, MessageType};
@@ -31,30 +32,38 @@ pub struct Decision {
 }
 
 /// Applies an event to a ledger.
-pub fn decide(before: &Ledger, event: &Event, erp: Capabilities) -> Result<Decision, Rejection> {
+pub fn decide(
+    before: &Ledger,
+    event: &LedgerEvent,
+    erp: Capabilities,
+) -> Result<Decision, LedgerRejection> {
     let ledger = before.apply(event)?;
     let moves_stop = erp.amends && before.stop() != ledger.stop();
     let message = match event {
-        Event::Replaced(_) | Event::State(StateEvent::Reopened { is_exported: false }) => {
+        LedgerEvent::Replaced(_)
+        | LedgerEvent::State(StateEvent::Reopened { is_exported: false }) => {
             Some(MessageType::OrderCreated)
         }
         // Only an ERP that amends has stopped the goods when it declined a cancellation.
-        Event::State(StateEvent::Reopened { .. }) => {
+        LedgerEvent::State(StateEvent::Reopened { .. }) => {
             (before.state().is_cancelled() || erp.amends).then_some(MessageType::OrderReopened)
         }
-        Event::State(StateEvent::CancelRequested(_)) => Some(MessageType::OrderCancelled),
-        Event::Amended(_) => erp.amends.then_some(MessageType::OrderAmended),
-        Event::Held(_)
-        | Event::UnderpaymentAccepted
-        | Event::State(StateEvent::CancelAbandoned) => (moves_stop
+        LedgerEvent::State(StateEvent::CancelRequested(_)) => Some(MessageType::OrderCancelled),
+        LedgerEvent::Amended(_) => erp.amends.then_some(MessageType::OrderAmended),
+        LedgerEvent::Held(_)
+        | LedgerEvent::UnderpaymentAccepted
+        | LedgerEvent::State(StateEvent::CancelAbandoned) => (moves_stop
             && ledger.state() != OrderState::Rejected)
             .then_some(MessageType::OrderAmended),
-        Event::Paid(..) => Some(MessageType::PaymentReceived),
-        Event::Refunded(..) => Some(MessageType::RefundCreated),
-        Event::RefundDeleted(_) => erp
+        LedgerEvent::Paid(..) => Some(MessageType::PaymentReceived),
+        LedgerEvent::Refunded(..) => Some(MessageType::RefundCreated),
+        LedgerEvent::RefundDeleted(_) => erp
             .withdraws_refunds
             .then_some(MessageType::RefundWithdrawn),
-        Event::State(_) | Event::Shipped(_) | Event::Fulfilled | Event::Returned(_) => None,
+        LedgerEvent::State(_)
+        | LedgerEvent::Shipped(_)
+        | LedgerEvent::Fulfilled
+        | LedgerEvent::Returned(_) => None,
     };
     let ends_wait =
         before.awaits_payment() && !ledger.awaits_payment() && !ledger.state().is_cancelled();
@@ -71,16 +80,16 @@ pub fn decide(before: &Ledger, event: &Event, erp: Capabilities) -> Result<Decis
 }
 
 /// The part of an event that an ERP misses if it cannot change a sale or a credit note.
-fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issue> {
+fn change_by_hand(before: &Ledger, after: &Ledger, event: &LedgerEvent) -> Option<Issue> {
     let mut changes = Vec::new();
-    if matches!(event, Event::Amended(_)) {
+    if matches!(event, LedgerEvent::Amended(_)) {
         changes = diff::between(before.order(), after.order());
-        changes.retain(|change| !matches!(change.field, Field::Sku | Field::Hold));
+        changes.retain(|change| !matches!(change.field, ChangedField::Sku | ChangedField::Hold));
     }
     if before.awaits_payment()
         && !after.awaits_payment()
         && before.state().is_in_erp()
-        && !matches!(event, Event::Paid(..))
+        && !matches!(event, LedgerEvent::Paid(..))
     {
         let method = before
             .order()
@@ -88,8 +97,8 @@ fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issu
             .as_ref()
             .and_then(|payment| payment.method.clone());
         let old = method.unwrap_or_default();
-        changes.push(Difference {
-            field: Field::Hold,
+        changes.push(OrderChange {
+            field: ChangedField::Hold,
             line: String::new(),
             old,
             new: String::new(),
@@ -100,8 +109,8 @@ fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issu
             .refund(old.id.as_ref()?)
             .filter(|new| new.credited() != old.credited())?;
         let currency = Currency::from_code(&after.order().currency)?;
-        Some(Difference {
-            field: Field::CreditNote,
+        Some(OrderChange {
+            field: ChangedField::CreditNote,
             line: old.refund.external_refund_id.clone().or(old.id.clone())?,
             old: currency.format_amount(old.credited()),
             new: currency.format_amount(new.credited()),
@@ -116,11 +125,11 @@ fn change_by_hand(before: &Ledger, after: &Ledger, event: &Event) -> Option<Issu
 /// Raises [`Decision::by_hand`] under a new subject. If it takes back a change that nobody has made
 /// yet, both end.
 pub fn ask_operator(issues: &mut IssueList, issue: Issue) {
-    let undone: Vec<Difference> = issue
+    let undone: Vec<OrderChange> = issue
         .params
         .changes
         .iter()
-        .map(Difference::reversed)
+        .map(OrderChange::reversed)
         .collect();
     let is_undone = |open: &&Issue| open.params.changes == undone;
     let earlier = issues.open(issue.code).find(is_undone).cloned();
@@ -138,15 +147,18 @@ pub fn on_amended(issues: &mut IssueList) {
     });
 }
 
-pub(super) fn is_of_lines(change: &Difference) -> bool {
-    matches!(change.field, Field::Quantity | Field::Price | Field::Total)
+pub(super) fn is_of_lines(change: &OrderChange) -> bool {
+    matches!(
+        change.field,
+        ChangedField::Quantity | ChangedField::Price | ChangedField::Total
+    )
 }
 
 /// An operator who closed the issue of an overpayment may have returned it without recording that.
 /// The shop's next refund would then be a credit, and only the operator knows.
-pub fn check_repayment(issues: &mut IssueList, event: &Event, ledger: &Ledger) {
+pub fn check_repayment(issues: &mut IssueList, event: &LedgerEvent, ledger: &Ledger) {
     const CODE: IssueCode = IssueCode::PaidNotRefunded;
-    let Event::Refunded(id, refund) = event else {
+    let LedgerEvent::Refunded(id, refund) = event else {
         return;
     };
     if refund.external_refund_id.is_none() {
@@ -173,16 +185,16 @@ pub fn check_repayment(issues: &mut IssueList, event: &Event, ledger: &Ledger) {
 
 /// The event that an operator has chosen by closing an issue that stops the goods.
 #[must_use]
-pub fn chosen_by_closing(issue: &Issue, ledger: &Ledger) -> Option<Event> {
+pub fn chosen_by_closing(issue: &Issue, ledger: &Ledger) -> Option<LedgerEvent> {
     if cancel_declined(ledger).is_some_and(|declined| declined.is(issue)) {
-        return Some(Event::State(StateEvent::CancelAbandoned));
+        return Some(LedgerEvent::State(StateEvent::CancelAbandoned));
     }
-    (issue.code == IssueCode::PaymentDue).then_some(Event::UnderpaymentAccepted)
+    (issue.code == IssueCode::PaymentDue).then_some(LedgerEvent::UnderpaymentAccepted)
 }
 
 /// Raises and ends the issues that follow from the ledger.
 pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
-    let is_refunded = ledger.balance().is_refunded_in_full();
+    let is_refunded = ledger.balance().is_fully_refunded();
     issues.end(|issue| match issue.code {
         IssueCode::ShortDelivery => is_refunded || ledger.has_nothing_open(),
         IssueCode::CancelledAfterShipping | IssueCode::GoodsReturned => is_refunded,
@@ -201,7 +213,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
             .value(&returns.latest);
         issues.set(
             IssueCode::GoodsReturned,
-            ledger.has_unsettled_return().then_some(issue),
+            ledger.has_outstanding_return().then_some(issue),
         );
     }
     issues.set(IssueCode::PaidNotRefunded, refund_due(issues, ledger));
@@ -220,7 +232,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
 #[must_use]
 pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
     let is_open = ledger.state() == OrderState::CancelDeclined(CancelledBy::Operator)
-        && !ledger.balance().is_refunded_in_full();
+        && !ledger.balance().is_fully_refunded();
     let detail = "The ERP does not cancel it, and the shop has not been told. Done gives the cancellation up, and lets the rest ship.";
     is_open.then(|| cancel_rejected(detail, ledger).subject(BY_OPERATOR))
 }
@@ -300,7 +312,7 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
     let sees_goods = erp.amends || erp.ships_refunded_goods;
     let why = match stop {
         Stop::OnHold if has_goods => "it is paid, but on hold or marked as refunded in the shop",
-        Stop::Refunded if sees_goods && ledger.is_called_off(Decimal::ZERO) => {
+        Stop::Refunded if sees_goods && ledger.should_cancel_as_refunded(Decimal::ZERO) => {
             "it is refunded in full"
         }
         _ => return None,

@@ -126,7 +126,7 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
         D::ActiveSale => IssueCode::ReopenedInErp,
         D::CancelledSale => IssueCode::CancelledAfterShipping,
         D::NotStopped | D::NotReleased => IssueCode::DeliveryDiffers,
-        D::UnsettledReturn => IssueCode::GoodsReturned,
+        D::OutstandingReturn => IssueCode::GoodsReturned,
         D::Shortfall => IssueCode::ShortDelivery,
         D::Excess => IssueCode::ExcessDelivery,
         D::NetSale if has(D::ActiveSale) => IssueCode::ReopenedInErp,
@@ -271,7 +271,7 @@ pub enum Advice {
 pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger) -> Option<Advice> {
     use DifferenceKind as D;
     Some(match difference.kind {
-        D::MissingSale | D::ActiveSale | D::CancelledSale | D::UnsettledReturn => return None,
+        D::MissingSale | D::ActiveSale | D::CancelledSale | D::OutstandingReturn => return None,
         D::NotStopped if ledger.stop() == Some(Stop::AwaitingPayment) => Advice::ConfirmPayment,
         D::NotStopped => Advice::StopDelivery,
         D::NotReleased => Advice::ReleaseDelivery,

@@ -2,7 +2,7 @@
 //! corrected or not, or closed. Its operation is final, so a new export belongs to the command that
 //! caused it.
 
-use model::ledger::{Event, StateEvent};
+use model::ledger::{LedgerEvent, StateEvent};
 use model::order::Order;
 
 use super::Update;
@@ -51,7 +51,12 @@ pub fn retry(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<bool, DbError> {
 }
 
 fn change_state(tx: &mut Tx<'_>, rejected: &OrderRow, event: StateEvent) -> Result<(), DbError> {
-    let update = Update::if_current(tx.db, &tx.request.tenant_id, rejected, Event::State(event))?;
+    let update = Update::if_current(
+        tx.db,
+        &tx.request.tenant_id,
+        rejected,
+        LedgerEvent::State(event),
+    )?;
     update
         .ok_or_else(|| DbError::Bug(format!("order {} is not rejected", rejected.order_id)))?
         .save(tx.db, tx.now)

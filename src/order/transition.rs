@@ -3,7 +3,7 @@
 //! it `cancelled`, or `confirmed` again, and an abandoned reopening `cancelled` again. Mails and
 //! shop notifications change no order.
 
-use model::ledger::{Event, StateEvent};
+use model::ledger::{LedgerEvent, StateEvent};
 
 use super::lifecycle;
 use super::{Update, decision};
@@ -287,8 +287,12 @@ impl Context<'_> {
     }
 
     fn change_state(&mut self, event: StateEvent) -> Result<(), DbError> {
-        let Some(update) =
-            Update::if_current(self.db, self.tenant_id, self.order, Event::State(event))?
+        let Some(update) = Update::if_current(
+            self.db,
+            self.tenant_id,
+            self.order,
+            LedgerEvent::State(event),
+        )?
         else {
             return Ok(());
         };

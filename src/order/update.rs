@@ -1,6 +1,6 @@
 //! Applies an event to a stored order: decide, tell the ERP, save.
 
-use model::ledger::{Event, Ledger, OrderState, RefundEntry, Rejection, StateEvent};
+use model::ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry, StateEvent};
 
 use super::decision::{self, Decision};
 use super::ledger;
@@ -21,7 +21,7 @@ pub struct Update<'a> {
     tenant_id: &'a TenantId,
     row: &'a OrderRow,
     before: Ledger,
-    event: Event,
+    event: LedgerEvent,
     decision: Decision,
     /// What the tenant's ERP can do.
     pub erp: Capabilities,
@@ -31,12 +31,12 @@ impl<'a> Update<'a> {
     /// Loads the order's ledger, and applies the event in memory.
     ///
     /// # Errors
-    /// [`CommandError::Rejected`] with the API's error for the model's [`Rejection`].
+    /// [`CommandError::Rejected`] with the API's error for the model's [`LedgerRejection`].
     pub fn new(
         db: &mut Db,
         tenant_id: &'a TenantId,
         row: &'a OrderRow,
-        event: Event,
+        event: LedgerEvent,
     ) -> Result<Self, CommandError> {
         let before = ledger::load(db, tenant_id, row)?;
         Update::of_ledger(db, tenant_id, row, before, event)
@@ -48,7 +48,7 @@ impl<'a> Update<'a> {
         tenant_id: &'a TenantId,
         row: &'a OrderRow,
         before: Ledger,
-        event: Event,
+        event: LedgerEvent,
     ) -> Result<Self, CommandError> {
         let erp = connectors::capabilities(db, tenant_id)?;
         let decision = decision::decide(&before, &event, erp)
@@ -68,7 +68,7 @@ impl<'a> Update<'a> {
         db: &mut Db,
         tenant_id: &'a TenantId,
         row: &'a OrderRow,
-        event: Event,
+        event: LedgerEvent,
     ) -> Result<Option<Self>, DbError> {
         match Update::new(db, tenant_id, row, event) {
             Ok(update) => Ok(Some(update)),
@@ -115,12 +115,12 @@ impl<'a> Update<'a> {
         };
         let order = ledger.order();
         let notice = match (&self.event, message) {
-            (Event::Paid(payment_id, payment), _) => Notice::PaymentReceived {
+            (LedgerEvent::Paid(payment_id, payment), _) => Notice::PaymentReceived {
                 payment_id,
                 payment,
                 released_order: releases_hold.then_some(order),
             },
-            (Event::Refunded(refund_id, _), _) => {
+            (LedgerEvent::Refunded(refund_id, _), _) => {
                 let (refund, earlier) = ledger
                     .refunds()
                     .split_last()
@@ -132,7 +132,7 @@ impl<'a> Update<'a> {
                     order,
                 })
             }
-            (Event::RefundDeleted(refund_id), _) => {
+            (LedgerEvent::RefundDeleted(refund_id), _) => {
                 let refund = self
                     .before
                     .refund(refund_id)
@@ -192,22 +192,22 @@ pub fn review(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(), D
     })
 }
 
-fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {
+fn problem(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -> Problem {
     let currency = &row.currency;
     let (code, detail) = match rejection {
-        Rejection::WrongState(state) => wrong_state(state, event),
-        Rejection::CurrencyMismatch(other) => (
+        LedgerRejection::WrongState(state) => wrong_state(state, event),
+        LedgerRejection::CurrencyMismatch(other) => (
             Code::CurrencyMismatch,
             format!("The order's money is in {currency}, not in {other}."),
         ),
-        Rejection::Overpayment(unpaid) => (
+        LedgerRejection::Overpayment(unpaid) => (
             Code::Overpayment,
             format!(
                 "Only {} {currency} of the order's total is unpaid.",
                 unpaid.normalize()
             ),
         ),
-        Rejection::RefundTooHigh(rest) => (
+        LedgerRejection::RefundTooHigh(rest) => (
             Code::RefundTooHigh,
             format!(
                 "Only {} {currency} can still be refunded.",
@@ -215,11 +215,11 @@ fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {
             ),
         ),
 
-        Rejection::UnknownRefund => (
+        LedgerRejection::UnknownRefund => (
             Code::OrderClosed,
             "The order has no such refund.".to_owned(),
         ),
-        Rejection::AlreadyShipped => (
+        LedgerRejection::AlreadyShipped => (
             Code::OrderNotReplaceable,
             "The order has already shipped, in part or in full.".to_owned(),
         ),
@@ -227,31 +227,31 @@ fn problem(rejection: Rejection, event: &Event, row: &OrderRow) -> Problem {
     Problem::about_order(code, detail, &row.order_id)
 }
 
-fn wrong_state(state: OrderState, event: &Event) -> (Code, String) {
+fn wrong_state(state: OrderState, event: &LedgerEvent) -> (Code, String) {
     use StateEvent::{CancelRequested, CancelledInErp, Withdrawn};
     let status = Status::from(state);
     let abandoned =
         "An operator has already abandoned the order, and the ERP does not have it.".to_owned();
     match event {
-        Event::Replaced(_) | Event::Amended(_) if state == OrderState::Abandoned => {
+        LedgerEvent::Replaced(_) | LedgerEvent::Amended(_) if state == OrderState::Abandoned => {
             (Code::OrderNotReplaceable, abandoned)
         }
-        Event::Replaced(_) => (
+        LedgerEvent::Replaced(_) => (
             Code::OrderNotReplaceable,
             format!("The order is {status}; only accepted and rejected orders can be replaced."),
         ),
-        Event::Amended(_) => (
+        LedgerEvent::Amended(_) => (
             Code::OrderNotReplaceable,
             "Only an order that the ERP has can be amended.".to_owned(),
         ),
-        Event::State(Withdrawn(_) | CancelRequested(_) | CancelledInErp) => match state {
+        LedgerEvent::State(Withdrawn(_) | CancelRequested(_) | CancelledInErp) => match state {
             OrderState::Abandoned => (Code::OrderNotCancellable, abandoned),
             _ => (
                 Code::OrderAlreadyCancelled,
                 format!("The order is already {status}."),
             ),
         },
-        Event::Paid(..) => (
+        LedgerEvent::Paid(..) => (
             Code::OrderClosed,
             format!("The order is {status}; it accepts no payments."),
         ),

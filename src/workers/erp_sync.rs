@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chrono::Timelike;
 use connector::erp::changes::PAGE;
-use model::ledger::{Event, Returns};
+use model::ledger::{LedgerEvent, Returns};
 use model::order::id::ORDER_ID;
 use sha2::{Digest, Sha256};
 
@@ -459,7 +459,7 @@ impl ErpPoller {
                     return Ok(());
                 };
                 let now = db.now()?;
-                Update::if_current(db, &tenant_id, &order, Event::Returned(returns))?
+                Update::if_current(db, &tenant_id, &order, LedgerEvent::Returned(returns))?
                     .map_or(Ok(()), |update| update.save(db, now))
             })
         };

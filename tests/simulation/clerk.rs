@@ -1,7 +1,7 @@
 //! A clerk who does what each issue advises. Only work that the service cannot see is followed by
 //! closing the issue; the others must end by themselves.
 
-use model::ledger::{Difference, DifferenceKind, Event, Stop};
+use model::ledger::{Difference, DifferenceKind, LedgerEvent, Stop};
 use order_service::issues::{Issue, IssueCode, State};
 use order_service::order::differences::{self, Advice};
 use order_service::order::ledger::count_booked_by_hand;
@@ -55,7 +55,7 @@ fn follow(world: &mut World, issue: &Issue) {
             world.shop.cash += amount;
             world
                 .service
-                .apply(&Event::Paid(String::new(), read(&money(amount))))
+                .apply(&LedgerEvent::Paid(String::new(), read(&money(amount))))
                 .unwrap();
         }
         IssueCode::GoodsStopped if issue.subject == Stop::OnHold.as_str() => {
@@ -176,7 +176,7 @@ fn refund(world: &mut World, amount: i64) {
         let id = format!("desk {}", world.service.version);
         world
             .service
-            .apply(&Event::Refunded(id, read(&money(amount))))
+            .apply(&LedgerEvent::Refunded(id, read(&money(amount))))
             .unwrap();
     }
 }
@@ -199,6 +199,6 @@ fn enter_by_hand(world: &mut World, issue: &Issue) {
     sale.reverse_postings();
     sale.is_stopped &=
         service.ledger.awaits_payment() || (service.erp.amends && service.ledger.stop().is_some());
-    sale.is_stopped |= service.ledger.balance().is_refunded_in_full();
+    sale.is_stopped |= service.ledger.balance().is_fully_refunded();
     sale.follow(&service.ledger);
 }

@@ -9,7 +9,8 @@ use connector::erp::{Capabilities, MessageType};
 use connector::shop::{Snapshot, Stage};
 use model::body::Body;
 use model::ledger::{
-    CancelledBy, Comparison, Event, Ledger, OrderState, Rejection, StateEvent, StoredLedger,
+    CancelledBy, Comparison, Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent,
+    StoredLedger,
 };
 use model::time::Timestamp;
 use order_service::id::OrderId;
@@ -111,7 +112,7 @@ impl Service {
     }
 
     /// Executes a command.
-    pub fn apply(&mut self, event: &Event) -> Result<(), Rejection> {
+    pub fn apply(&mut self, event: &LedgerEvent) -> Result<(), LedgerRejection> {
         let mut decision = decision::decide(&self.ledger, event, self.erp)?;
         self.version += 1;
         if decision.ledger.state().is_cancelled() != self.ledger.state().is_cancelled() {
@@ -161,13 +162,13 @@ impl Service {
         }
     }
 
-    pub fn cancel(&mut self, by: CancelledBy) -> Result<(), Rejection> {
+    pub fn cancel(&mut self, by: CancelledBy) -> Result<(), LedgerRejection> {
         let event = if self.is_exported {
             StateEvent::CancelRequested(by)
         } else {
             StateEvent::Withdrawn(by)
         };
-        self.apply(&Event::State(event))
+        self.apply(&LedgerEvent::State(event))
     }
 
     /// Processes a webhook. After one that is out of date, the order is fetched.
@@ -224,7 +225,8 @@ impl Service {
                 Some(Action::Submit(step, body)) => {
                     let rejection = self.submit(step, body).err();
                     let rejection = rejection.map(|why| plan::Rejection {
-                        code: matches!(why, Rejection::Overpayment(_)).then_some(Code::Overpayment),
+                        code: matches!(why, LedgerRejection::Overpayment(_))
+                            .then_some(Code::Overpayment),
                         detail: format!("{why:?}"),
                     });
                     facts.results.commands.push((step.clone(), rejection));
@@ -292,28 +294,28 @@ impl Service {
         }
     }
 
-    fn submit(&mut self, step: &Step, body: &str) -> Result<(), Rejection> {
+    fn submit(&mut self, step: &Step, body: &str) -> Result<(), LedgerRejection> {
         if self.used_keys.contains(step) {
             return Ok(());
         }
         match step {
             Step::Create => unreachable!("the order is imported"),
-            Step::Replace(_) => self.apply(&Event::Replaced(Box::new(read(body))))?,
-            Step::Amend(_) => self.apply(&Event::Amended(Box::new(read(body))))?,
-            Step::Pay => self.apply(&Event::Paid(String::new(), read(body)))?,
-            Step::Refund(id) => self.apply(&Event::Refunded(id.clone(), read(body)))?,
+            Step::Replace(_) => self.apply(&LedgerEvent::Replaced(Box::new(read(body))))?,
+            Step::Amend(_) => self.apply(&LedgerEvent::Amended(Box::new(read(body))))?,
+            Step::Pay => self.apply(&LedgerEvent::Paid(String::new(), read(body)))?,
+            Step::Refund(id) => self.apply(&LedgerEvent::Refunded(id.clone(), read(body)))?,
             Step::WithdrawRefund(id) => {
-                self.apply(&Event::RefundDeleted(id.clone()))?;
+                self.apply(&LedgerEvent::RefundDeleted(id.clone()))?;
                 if !self.erp.withdraws_refunds {
                     self.issues.raise(Issue::refund_deleted("", "1", id));
                 }
             }
-            Step::Hold(_) => self.apply(&Event::Held(true))?,
-            Step::Release(_) => self.apply(&Event::Held(false))?,
-            Step::Fulfil(_) => self.apply(&Event::Fulfilled)?,
+            Step::Hold(_) => self.apply(&LedgerEvent::Held(true))?,
+            Step::Release(_) => self.apply(&LedgerEvent::Held(false))?,
+            Step::Fulfil(_) => self.apply(&LedgerEvent::Fulfilled)?,
             Step::Cancel(_) => self.cancel(CancelledBy::Shop)?,
             Step::Reopen(_) => {
-                self.apply(&Event::State(StateEvent::Reopened {
+                self.apply(&LedgerEvent::State(StateEvent::Reopened {
                     is_exported: self.is_exported,
                 }))?;
                 self.reopened_version = Some(self.version);
@@ -338,7 +340,8 @@ impl Service {
         match message {
             MessageType::OrderCreated => {
                 self.is_exported = true;
-                self.apply(&Event::State(StateEvent::Exported)).unwrap();
+                self.apply(&LedgerEvent::State(StateEvent::Exported))
+                    .unwrap();
                 sale.is_stopped = queued.ledger.awaits_payment()
                     || (self.erp.amends && self.ledger.stop().is_some());
                 return;
@@ -348,7 +351,7 @@ impl Service {
                     .cancel(self.bookkeeping.invoice == Some(InvoiceWhen::Paid))
                     .map_or(StateEvent::CancelDeclined, |()| StateEvent::CancelConfirmed);
                 sale.is_stopped |= self.erp.amends;
-                return self.apply(&Event::State(outcome)).unwrap();
+                return self.apply(&LedgerEvent::State(outcome)).unwrap();
             }
             MessageType::OrderReopened => {
                 sale.is_cancelled = false;
@@ -392,11 +395,11 @@ impl Service {
             let event = match action {
                 erp_plan::Action::Ship(shipment) => {
                     self.shipped_at.get_or_insert(self.now);
-                    Event::Shipped(shipment)
+                    LedgerEvent::Shipped(shipment)
                 }
-                erp_plan::Action::Return(returns) => Event::Returned(returns),
-                erp_plan::Action::Fulfil => Event::Fulfilled,
-                erp_plan::Action::Cancel => Event::State(StateEvent::CancelledInErp),
+                erp_plan::Action::Return(returns) => LedgerEvent::Returned(returns),
+                erp_plan::Action::Fulfil => LedgerEvent::Fulfilled,
+                erp_plan::Action::Cancel => LedgerEvent::State(StateEvent::CancelledInErp),
                 erp_plan::Action::Track(..) => unreachable!("parcels have no tracking numbers"),
                 erp_plan::Action::Raise(_) => unreachable!("every parcel is recorded"),
                 erp_plan::Action::Compare(comparison) => {

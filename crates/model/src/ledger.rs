@@ -1,6 +1,6 @@
 //! The model of an order: its [state](OrderState), its [money](Balance) and its [goods](Goods).
 //!
-//! Whatever happens to an order is an [`Event`], and [`Ledger::apply`] is the only way from one
+//! Whatever happens to an order is an [`LedgerEvent`], and [`Ledger::apply`] is the only way from one
 //! ledger to the next. `docs/lifecycle.md` explains the rules.
 
 use std::collections::BTreeSet;
@@ -72,7 +72,7 @@ pub struct Ledger {
 
 /// Something that happens to an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum LedgerEvent {
     /// Its state changes.
     State(StateEvent),
     /// It gets this content before the ERP has it.
@@ -97,9 +97,9 @@ pub enum Event {
     Returned(Returns),
 }
 
-/// Why an [`Event`] cannot happen.
+/// Why an [`LedgerEvent`] cannot happen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rejection {
+pub enum LedgerRejection {
     /// The order is in this state.
     WrongState(OrderState),
     /// The order's money is in another currency than this one.
@@ -291,7 +291,7 @@ impl Ledger {
     pub fn stop(&self) -> Option<Stop> {
         if self.state.cancelled_by().is_some() || self.state == OrderState::Abandoned {
             Some(Stop::Cancelled)
-        } else if self.balance().is_refunded_in_full() && !self.has_gift_card() {
+        } else if self.balance().is_fully_refunded() && !self.has_gift_card() {
             Some(Stop::Refunded)
         } else if self.awaits_payment {
             Some(Stop::AwaitingPayment)
@@ -305,8 +305,8 @@ impl Ledger {
     /// Whether the order is to be cancelled, counting `pending` refunds that are not recorded yet.
     /// After a parcel, a full refund is a return instead.
     #[must_use]
-    pub fn is_called_off(&self, pending: Decimal) -> bool {
-        self.balance().with_refund(pending).is_refunded_in_full()
+    pub fn should_cancel_as_refunded(&self, pending: Decimal) -> bool {
+        self.balance().with_refund(pending).is_fully_refunded()
             && self.fulfilment == Fulfilment::Open
             && !self.has_gift_card()
     }
@@ -355,10 +355,10 @@ impl Ledger {
     /// Whether goods have come back that are neither refunded nor sent again. A refund without
     /// quantities settles them if it covers their price.
     #[must_use]
-    pub fn has_unsettled_return(&self) -> bool {
+    pub fn has_outstanding_return(&self) -> bool {
         if self.returns.is_none()
             || self.state.cancelled_by().is_some()
-            || self.balance().is_refunded_in_full()
+            || self.balance().is_fully_refunded()
         {
             return false;
         }
@@ -380,7 +380,9 @@ impl Ledger {
 
     /// Whether refunds without quantities cover the price of the unsettled returns, and of `more`.
     fn refunds_cover(&self, more: &[(&OrderLine, Decimal)]) -> bool {
-        let unsettled = self.goods().map(|(line, goods)| (line, goods.unsettled()));
+        let unsettled = self
+            .goods()
+            .map(|(line, goods)| (line, goods.outstanding_return()));
         let pieces = unsettled
             .chain(more.iter().copied())
             .filter(|(_, qty)| !qty.is_zero());
@@ -399,24 +401,24 @@ impl Ledger {
     }
 
     /// The ledger after an event.
-    pub fn apply(&self, event: &Event) -> Result<Ledger, Rejection> {
+    pub fn apply(&self, event: &LedgerEvent) -> Result<Ledger, LedgerRejection> {
         let mut next = self.clone();
         match event {
-            Event::State(event) => next.state = self.state.apply(*event)?,
-            Event::Replaced(order) => next.replace(order)?,
-            Event::Amended(order) => next.amend(order)?,
-            Event::Paid(_, payment) => next.pay(payment)?,
-            Event::UnderpaymentAccepted => next.accepted_unpaid = self.balance().payable(),
-            Event::Refunded(id, refund) => next.add_refund(id, refund)?,
-            Event::RefundDeleted(id) => next.delete_refund(id)?,
-            Event::Held(on_hold) => next.on_hold = *on_hold,
-            Event::Shipped(shipment) => next.ship(shipment),
-            Event::Fulfilled => next.fulfil()?,
-            Event::Returned(returns) => next.returns = Some(returns.clone()),
+            LedgerEvent::State(event) => next.state = self.state.apply(*event)?,
+            LedgerEvent::Replaced(order) => next.replace(order)?,
+            LedgerEvent::Amended(order) => next.amend(order)?,
+            LedgerEvent::Paid(_, payment) => next.pay(payment)?,
+            LedgerEvent::UnderpaymentAccepted => next.accepted_unpaid = self.balance().payable(),
+            LedgerEvent::Refunded(id, refund) => next.add_refund(id, refund)?,
+            LedgerEvent::RefundDeleted(id) => next.delete_refund(id)?,
+            LedgerEvent::Held(on_hold) => next.on_hold = *on_hold,
+            LedgerEvent::Shipped(shipment) => next.ship(shipment),
+            LedgerEvent::Fulfilled => next.fulfil()?,
+            LedgerEvent::Returned(returns) => next.returns = Some(returns.clone()),
         }
         if matches!(
             event,
-            Event::Amended(_) | Event::Refunded(..) | Event::RefundDeleted(_)
+            LedgerEvent::Amended(_) | LedgerEvent::Refunded(..) | LedgerEvent::RefundDeleted(_)
         ) {
             next.follow_open_goods(self);
         }
@@ -429,7 +431,7 @@ impl Ledger {
     }
 
     /// Counts a shipment that a planner is about to record, so that the planner's next steps see
-    /// its goods. Unlike [`Event::Shipped`], this leaves the fulfilment as it is.
+    /// its goods. Unlike [`LedgerEvent::Shipped`], this leaves the fulfilment as it is.
     pub fn assume_shipment(&mut self, shipment: Shipment) {
         self.shipments.push(shipment);
     }
@@ -440,10 +442,10 @@ impl Ledger {
         self.returns = returns;
     }
 
-    fn replace(&mut self, order: &Order) -> Result<(), Rejection> {
+    fn replace(&mut self, order: &Order) -> Result<(), LedgerRejection> {
         self.state = self.state.apply(StateEvent::Resubmitted)?;
         if self.fulfilment != Fulfilment::Open {
-            return Err(Rejection::AlreadyShipped);
+            return Err(LedgerRejection::AlreadyShipped);
         }
         if !self.paid.is_zero() || !self.refunds.is_empty() {
             self.check_currency(&order.currency)?;
@@ -454,9 +456,9 @@ impl Ledger {
         Ok(())
     }
 
-    fn amend(&mut self, order: &Order) -> Result<(), Rejection> {
+    fn amend(&mut self, order: &Order) -> Result<(), LedgerRejection> {
         if !self.state.is_in_erp() {
-            return Err(Rejection::WrongState(self.state));
+            return Err(LedgerRejection::WrongState(self.state));
         }
         self.check_currency(&order.currency)?;
         self.edit(order);
@@ -472,9 +474,9 @@ impl Ledger {
         self.repay_overpayment();
     }
 
-    fn pay(&mut self, payment: &Payment) -> Result<(), Rejection> {
+    fn pay(&mut self, payment: &Payment) -> Result<(), LedgerRejection> {
         if !self.state.takes_payments() {
-            return Err(Rejection::WrongState(self.state));
+            return Err(LedgerRejection::WrongState(self.state));
         }
         self.check_currency(&payment.currency)?;
         self.unwaive_refunds_made_after(payment.paid_at, payment.amount);
@@ -483,7 +485,7 @@ impl Ledger {
             .payable()
             .filter(|unpaid| payment.amount > *unpaid)
         {
-            return Err(Rejection::Overpayment(unpaid));
+            return Err(LedgerRejection::Overpayment(unpaid));
         }
         self.paid += payment.amount;
         // Edits do not reach a cancelled order, so this may have been all that it cost by then.
@@ -504,13 +506,13 @@ impl Ledger {
         }
     }
 
-    fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), Rejection> {
+    fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), LedgerRejection> {
         self.check_currency(&refund.currency)?;
         let balance = self.balance();
         let mut entry = self.split_refund(Some(id.to_owned()), refund.clone());
 
         if refund.amount > balance.refundable() {
-            return Err(Rejection::RefundTooHigh(balance.refundable()));
+            return Err(LedgerRejection::RefundTooHigh(balance.refundable()));
         }
         for item in &entry.split.items {
             let Some(goods) = self
@@ -520,7 +522,7 @@ impl Ledger {
             else {
                 continue;
             };
-            let returned = item.qty.min(goods.unsettled());
+            let returned = item.qty.min(goods.outstanding_return());
             if !returned.is_zero() {
                 entry.split.returns.push(ShippedLine {
                     line_id: item.line_id.clone(),
@@ -528,7 +530,8 @@ impl Ledger {
                 });
             }
             let is_partly_shipped = goods.kept() > Decimal::ZERO && goods.open() > Decimal::ZERO;
-            if is_partly_shipped && item.qty > goods.unsettled() && item.qty < goods.due() {
+            if is_partly_shipped && item.qty > goods.outstanding_return() && item.qty < goods.due()
+            {
                 entry.split.assumed_unshipped.push(item.line_id.clone());
             }
         }
@@ -537,12 +540,13 @@ impl Ledger {
         Ok(())
     }
 
-    fn delete_refund(&mut self, id: &str) -> Result<(), Rejection> {
+    fn delete_refund(&mut self, id: &str) -> Result<(), LedgerRejection> {
         let place = self
             .refunds
             .iter()
             .position(|entry| entry.id.as_deref() == Some(id));
-        self.refunds.remove(place.ok_or(Rejection::UnknownRefund)?);
+        self.refunds
+            .remove(place.ok_or(LedgerRejection::UnknownRefund)?);
         Ok(())
     }
 
@@ -558,9 +562,9 @@ impl Ledger {
         }
     }
 
-    fn fulfil(&mut self) -> Result<(), Rejection> {
+    fn fulfil(&mut self) -> Result<(), LedgerRejection> {
         if !self.state.is_in_erp() && self.state != OrderState::Accepted {
-            return Err(Rejection::WrongState(self.state));
+            return Err(LedgerRejection::WrongState(self.state));
         }
         self.fulfilment = Fulfilment::Shipped;
         Ok(())
@@ -583,17 +587,17 @@ impl Ledger {
             };
         } else if self.fulfilment == Fulfilment::Partly
             && self.has_nothing_open()
-            && !self.balance().is_refunded_in_full()
+            && !self.balance().is_fully_refunded()
         {
             self.fulfilment = Fulfilment::Shipped;
         }
     }
 
-    fn check_currency(&self, currency: &str) -> Result<(), Rejection> {
+    fn check_currency(&self, currency: &str) -> Result<(), LedgerRejection> {
         if self.order.currency == currency {
             Ok(())
         } else {
-            Err(Rejection::CurrencyMismatch(currency.to_owned()))
+            Err(LedgerRejection::CurrencyMismatch(currency.to_owned()))
         }
     }
 }

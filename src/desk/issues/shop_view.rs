@@ -1,7 +1,7 @@
 //! Shop issues as the desk shows them: with their order, the changed values and the actions that can
 //! work.
 
-use model::order::diff::{Difference, Field};
+use model::order::diff::{ChangedField, OrderChange};
 
 use crate::db::{Db, DbError};
 use crate::desk::display::DisplayTime;
@@ -166,7 +166,7 @@ impl ShopIssuesView {
     }
 
     /// The changed values, each with its label.
-    pub fn changes(&self) -> Vec<(String, &Difference)> {
+    pub fn changes(&self) -> Vec<(String, &OrderChange)> {
         let changes = self
             .open
             .issues
@@ -176,22 +176,22 @@ impl ShopIssuesView {
     }
 }
 
-fn label(Difference { field, line, .. }: &Difference) -> String {
+fn label(OrderChange { field, line, .. }: &OrderChange) -> String {
     let name = match field {
-        Field::Quantity => "Quantity",
-        Field::Price => "Price",
-        Field::Product => "Product",
-        Field::Sku => "SKU",
-        Field::Options => "Options",
-        Field::Total => "Total",
-        Field::ShippingAddress => "Shipping address",
-        Field::BillingAddress => "Billing address",
-        Field::Contact => "Contact",
-        Field::CompanyNumbers => "Company numbers",
-        Field::PickupPoint => "Pickup point",
-        Field::Note => "Customer's note",
-        Field::Hold => "Payment method",
-        Field::CreditNote => "Credit note",
+        ChangedField::Quantity => "Quantity",
+        ChangedField::Price => "Price",
+        ChangedField::Product => "Product",
+        ChangedField::Sku => "SKU",
+        ChangedField::Options => "Options",
+        ChangedField::Total => "Total",
+        ChangedField::ShippingAddress => "Shipping address",
+        ChangedField::BillingAddress => "Billing address",
+        ChangedField::Contact => "Contact",
+        ChangedField::CompanyNumbers => "Company numbers",
+        ChangedField::PickupPoint => "Pickup point",
+        ChangedField::Note => "Customer's note",
+        ChangedField::Hold => "Payment method",
+        ChangedField::CreditNote => "Credit note",
     };
     if line.is_empty() {
         name.to_owned()

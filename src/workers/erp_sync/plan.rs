@@ -6,8 +6,8 @@
 
 use connector::erp::changes::{Parcel, SoldLine};
 use model::ledger::{
-    Books, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Event, Ledger, Returns,
-    StateEvent, Stop,
+    Books, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Ledger, LedgerEvent,
+    Returns, StateEvent, Stop,
 };
 use model::order::OrderLine;
 use rust_decimal::Decimal;
@@ -92,7 +92,7 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
     let theirs = erp_sale(sale, &lines, facts);
     if sale.cancelled
         && !theirs.customer_has_goods
-        && let Ok(cancelled) = ledger.apply(&Event::State(StateEvent::CancelledInErp))
+        && let Ok(cancelled) = ledger.apply(&LedgerEvent::State(StateEvent::CancelledInErp))
     {
         ledger = cancelled;
         actions.push(Action::Cancel);
@@ -104,7 +104,7 @@ pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
     if is_delivered
         && !is_finish_recorded
         && ledger.state().is_in_erp()
-        && !ledger.balance().is_refunded_in_full()
+        && !ledger.balance().is_fully_refunded()
     {
         actions.push(Action::Fulfil);
     }

@@ -78,7 +78,7 @@ fn describe(sale: &ChangedSale, ours: &Ours) -> Option<String> {
     if comparison
         .differences
         .iter()
-        .any(|difference| difference.kind == DifferenceKind::UnsettledReturn)
+        .any(|difference| difference.kind == DifferenceKind::OutstandingReturn)
     {
         texts.push("Goods have come back, and are neither refunded nor sent again.".to_owned());
     }

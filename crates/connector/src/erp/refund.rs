@@ -150,7 +150,7 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
         // The named goods cost more than the refund: a gift card paid the difference.
         Some((card, _)) if rest < Decimal::ZERO => vec![(*card, rest)],
         // The final refund reverses the whole sale, including tax and gift cards.
-        _ if balance.is_refunded_in_full() && !open.is_empty() => open,
+        _ if balance.is_fully_refunded() && !open.is_empty() => open,
         // The shop keeps part of the price of the named goods.
         _ if rest < Decimal::ZERO => spread(
             rest,

@@ -90,7 +90,7 @@ pub fn with_start(options: String, previous: &str, now: Timestamp) -> String {
 pub fn has_shipped(ledger: &Ledger) -> bool {
     match ledger.fulfilment() {
         Fulfilment::Open => false,
-        Fulfilment::Partly => ledger.balance().is_refunded_in_full(),
+        Fulfilment::Partly => ledger.balance().is_fully_refunded(),
         Fulfilment::Shipped => true,
     }
 }

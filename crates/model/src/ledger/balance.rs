@@ -54,7 +54,7 @@ impl Balance {
     /// Whether credits have taken the whole sale back. A repayment takes nothing back, even if it
     /// is as high as the total.
     #[must_use]
-    pub fn is_refunded_in_full(&self) -> bool {
+    pub fn is_fully_refunded(&self) -> bool {
         self.credited() > Decimal::ZERO && self.total.is_some_and(|total| self.credited() >= total)
     }
 

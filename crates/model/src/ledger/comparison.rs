@@ -83,7 +83,7 @@ token_enum! {
         /// The order may ship, and the ERP holds it back.
         NotReleased = "not_released",
         /// Goods have come back, and are neither refunded nor sent again.
-        UnsettledReturn = "unsettled_return",
+        OutstandingReturn = "unsettled_return",
         /// The customer gets too little of a line.
         Shortfall = "shortfall",
         /// The customer gets too much of a line.
@@ -224,10 +224,10 @@ impl Ledger {
         } else {
             differences.extend(self.compare_status(sale).map(Difference::of));
             differences.extend(
-                self.has_unsettled_return()
-                    .then(|| Difference::of(DifferenceKind::UnsettledReturn)),
+                self.has_outstanding_return()
+                    .then(|| Difference::of(DifferenceKind::OutstandingReturn)),
             );
-            if !sale.is_cancelled && !self.balance().is_refunded_in_full() {
+            if !sale.is_cancelled && !self.balance().is_fully_refunded() {
                 differences.extend(self.shortfalls(sale));
                 differences.extend(self.excesses(sale));
             }
@@ -268,8 +268,8 @@ impl Ledger {
         let invoiced = books
             .as_ref()
             .map_or(Decimal::ZERO, |books| books.net_sale(true));
-        let is_missing =
-            !invoiced.is_zero() || (self.state.is_in_erp() && !self.is_called_off(Decimal::ZERO));
+        let is_missing = !invoiced.is_zero()
+            || (self.state.is_in_erp() && !self.should_cancel_as_refunded(Decimal::ZERO));
         Comparison {
             shop_net_sale: self.balance().net_sale(),
             erp_net_sale: Some(invoiced),
@@ -284,7 +284,7 @@ impl Ledger {
 
     fn compare_status(&self, sale: &ErpSale<'_>) -> Option<DifferenceKind> {
         if sale.is_cancelled {
-            let is_unsettled = sale.customer_has_goods && !self.balance().is_refunded_in_full();
+            let is_unsettled = sale.customer_has_goods && !self.balance().is_fully_refunded();
             return is_unsettled.then_some(DifferenceKind::CancelledSale);
         }
         // Any other stop can begin after a parcel has left.

@@ -53,7 +53,7 @@ impl Goods {
 
     /// What has come back, and is neither credited nor sent again.
     #[must_use]
-    pub fn unsettled(&self) -> Decimal {
+    pub fn outstanding_return(&self) -> Decimal {
         self.missing() - self.open()
     }
 

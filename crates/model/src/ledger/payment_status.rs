@@ -50,7 +50,7 @@ impl Ledger {
             PaymentStatus::RefundDue
         } else if self.payment_due().is_some() {
             PaymentStatus::PaymentDue
-        } else if balance.is_refunded_in_full() || (has_payment && balance.net_paid().is_zero()) {
+        } else if balance.is_fully_refunded() || (has_payment && balance.net_paid().is_zero()) {
             PaymentStatus::Refunded
         } else if !has_payment {
             PaymentStatus::initial(&self.order)

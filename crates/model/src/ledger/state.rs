@@ -1,6 +1,6 @@
 //! The states of an order, and the transitions between them.
 
-use super::Rejection;
+use super::LedgerRejection;
 use crate::token_enum;
 
 /// Where an order is between the shop and the ERP.
@@ -70,8 +70,8 @@ impl OrderState {
     /// The state after an event.
     ///
     /// # Errors
-    /// [`Rejection::WrongState`] if the event cannot happen in this state.
-    pub fn apply(self, event: StateEvent) -> Result<OrderState, Rejection> {
+    /// [`LedgerRejection::WrongState`] if the event cannot happen in this state.
+    pub fn apply(self, event: StateEvent) -> Result<OrderState, LedgerRejection> {
         use OrderState::{
             Abandoned, Accepted, CancelDeclined, Cancelled, Cancelling, Confirmed, Rejected,
         };
@@ -102,7 +102,7 @@ impl OrderState {
 
             (Cancelled(_), E::Reopened { is_exported: false }) => Accepted,
             (Cancelled(_) | CancelDeclined(_), E::Reopened { .. }) => Confirmed,
-            _ => return Err(Rejection::WrongState(self)),
+            _ => return Err(LedgerRejection::WrongState(self)),
         };
         Ok(next)
     }

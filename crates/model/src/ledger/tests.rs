@@ -30,46 +30,46 @@ fn order(mugs: i64, books: i64) -> Order {
 
 /// Plays steps such as `pay 100, refund 10 mug 1` on an exported order of 8 mugs and a book, which
 /// costs 100. A refund's id is its amount.
-fn play(steps: &str) -> Result<Ledger, Rejection> {
+fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
     let money = |amount: &str, rest: &str| {
         format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}"{rest}}}"#)
     };
     let items = |id: &str, qty: &str| format!(r#","items":[{{"lineId":"{id}","qty":{qty}}}]"#);
     let event = |step: &str| match step.split(' ').collect::<Vec<_>>()[..] {
-        ["pay", amount] => Event::Paid(
+        ["pay", amount] => LedgerEvent::Paid(
             String::new(),
             parse(&money(
                 amount,
                 r#","method":"card","paidAt":"2027-01-02T00:00:00Z""#,
             )),
         ),
-        ["refund", amount] => Event::Refunded(amount.to_owned(), parse(&money(amount, ""))),
-        ["refund", amount, "later"] => Event::Refunded(
+        ["refund", amount] => LedgerEvent::Refunded(amount.to_owned(), parse(&money(amount, ""))),
+        ["refund", amount, "later"] => LedgerEvent::Refunded(
             amount.to_owned(),
             parse(&money(amount, r#","refundedAt":"2027-01-03T00:00:00Z""#)),
         ),
         ["refund", amount, id, qty] => {
-            Event::Refunded(amount.to_owned(), parse(&money(amount, &items(id, qty))))
+            LedgerEvent::Refunded(amount.to_owned(), parse(&money(amount, &items(id, qty))))
         }
-        ["delete", id] => Event::RefundDeleted(id.to_owned()),
-        ["edit", mugs, books] => Event::Amended(Box::new(order(
+        ["delete", id] => LedgerEvent::RefundDeleted(id.to_owned()),
+        ["edit", mugs, books] => LedgerEvent::Amended(Box::new(order(
             mugs.parse().unwrap(),
             books.parse().unwrap(),
         ))),
-        ["ship", qty] => Event::Shipped(parse(&format!(
+        ["ship", qty] => LedgerEvent::Shipped(parse(&format!(
             r#"{{"orderId":"o","externalShipmentId":"s"{}}}"#,
             items("mug", qty)
         ))),
         ["return", qty] => {
-            Event::Returned(parse(&format!(r#"{{"latest":"r"{}}}"#, items("mug", qty))))
+            LedgerEvent::Returned(parse(&format!(r#"{{"latest":"r"{}}}"#, items("mug", qty))))
         }
-        ["accept"] => Event::UnderpaymentAccepted,
-        ["hold"] => Event::Held(true),
-        ["cancel"] => Event::State(StateEvent::CancelledInErp),
-        ["reopen"] => Event::State(StateEvent::Reopened { is_exported: true }),
+        ["accept"] => LedgerEvent::UnderpaymentAccepted,
+        ["hold"] => LedgerEvent::Held(true),
+        ["cancel"] => LedgerEvent::State(StateEvent::CancelledInErp),
+        ["reopen"] => LedgerEvent::State(StateEvent::Reopened { is_exported: true }),
         _ => panic!("unknown step: {step}"),
     };
-    let exported = Ledger::new(order(8, 1)).apply(&Event::State(StateEvent::Exported))?;
+    let exported = Ledger::new(order(8, 1)).apply(&LedgerEvent::State(StateEvent::Exported))?;
     steps
         .split(", ")
         .try_fold(exported, |ledger, step| ledger.apply(&event(step)))
@@ -146,14 +146,17 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
 #[test]
 fn limits_follow_the_balance() {
     for (steps, rejection) in [
-        ("refund 10, pay 100", Rejection::Overpayment(90.into())),
+        (
+            "refund 10, pay 100",
+            LedgerRejection::Overpayment(90.into()),
+        ),
         (
             "pay 100, edit 5 1, refund 30, edit 7 1, pay 21",
-            Rejection::Overpayment(20.into()),
+            LedgerRejection::Overpayment(20.into()),
         ),
         (
             "pay 100, edit 5 1, refund 101",
-            Rejection::RefundTooHigh(100.into()),
+            LedgerRejection::RefundTooHigh(100.into()),
         ),
     ] {
         assert_eq!(play(steps).err(), Some(rejection), "{steps}");
@@ -180,7 +183,10 @@ fn one_function_says_whether_an_order_may_ship() {
     ] {
         let ledger = play(steps).unwrap();
         assert_eq!(
-            (ledger.stop(), ledger.is_called_off(Decimal::ZERO)),
+            (
+                ledger.stop(),
+                ledger.should_cancel_as_refunded(Decimal::ZERO)
+            ),
             (stop, is_called_off),
             "{steps}"
         );
@@ -196,7 +202,7 @@ fn a_refund_or_an_edit_settles_a_return() {
         ("edit 7 1", true),
     ] {
         let ledger = play(&format!("pay 100, ship 8, return 1, {step}")).unwrap();
-        assert_eq!(!ledger.has_unsettled_return(), is_settled, "{step}");
+        assert_eq!(!ledger.has_outstanding_return(), is_settled, "{step}");
     }
 }
 
@@ -264,7 +270,7 @@ fn an_abandoned_order_stays_abandoned() {
     ] {
         assert_eq!(
             OrderState::Abandoned.apply(event),
-            Err(Rejection::WrongState(OrderState::Abandoned))
+            Err(LedgerRejection::WrongState(OrderState::Abandoned))
         );
     }
 }

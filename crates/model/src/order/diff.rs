@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::{Address, Attribute, LineKind, Order, OrderLine};
 use crate::money::{Currency, exact};
 
-/// What a [`Difference`] is about.
+/// What a [`OrderChange`] is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Field {
+pub enum ChangedField {
     /// A line's quantity. It is empty on the side that lacks the line.
     Quantity,
     /// A line's total.
@@ -39,15 +39,15 @@ pub enum Field {
     Note,
     /// The goods no longer wait for the payment. The values are the payment methods.
     Hold,
-    /// What a refund credits. [`Difference::line`] is the refund's id.
+    /// What a refund credits. [`OrderChange::line`] is the refund's id.
     CreditNote,
 }
 
 /// One change, with both values as display text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Difference {
+pub struct OrderChange {
     /// What changed.
-    pub field: Field,
+    pub field: ChangedField,
     /// The name of the line; empty for a field of the order.
     pub line: String,
     /// The value before.
@@ -56,23 +56,25 @@ pub struct Difference {
     pub new: String,
 }
 
-impl Difference {
+impl OrderChange {
     /// The quantity of a line's goods that the order did not have before this change.
     #[must_use]
     pub fn added_to(&self, line: &OrderLine) -> Decimal {
         let quantity = |text: &str| exact(text).unwrap_or_default();
         match self.field {
             _ if self.line != name(line) => Decimal::ZERO,
-            Field::Quantity => (quantity(&self.new) - quantity(&self.old)).max(Decimal::ZERO),
-            Field::Product => line.qty,
+            ChangedField::Quantity => {
+                (quantity(&self.new) - quantity(&self.old)).max(Decimal::ZERO)
+            }
+            ChangedField::Product => line.qty,
             _ => Decimal::ZERO,
         }
     }
 
     /// The change that takes this one back.
     #[must_use]
-    pub fn reversed(&self) -> Difference {
-        Difference {
+    pub fn reversed(&self) -> OrderChange {
+        OrderChange {
             old: self.new.clone(),
             new: self.old.clone(),
             ..self.clone()
@@ -80,40 +82,42 @@ impl Difference {
     }
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for OrderChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Difference {
+        let OrderChange {
             field,
             line,
             old,
             new,
         } = self;
         let what = match field {
-            Field::Quantity if new.is_empty() => return write!(f, "{line} is gone"),
-            Field::Quantity if old.is_empty() => return write!(f, "{new} of {line} is new"),
-            Field::Quantity => return write!(f, "{new} of {line} instead of {old}"),
-            Field::Total => return write!(f, "the customer pays {new} instead of {old}"),
-            Field::Hold => return write!(f, "the goods no longer wait for a payment by {old}"),
-            Field::Price => &format!("the price of {line}"),
-            Field::Product => "a line",
-            Field::CreditNote => &format!("the credit note of refund {line}"),
-            Field::Sku => &format!("the SKU of {line}"),
-            Field::Options => &format!("the options of {line}"),
-            Field::ShippingAddress => "the shipping address",
-            Field::BillingAddress => "the billing address",
-            Field::Contact => "the customer's name, e-mail address or phone",
-            Field::CompanyNumbers => "the company's numbers",
-            Field::PickupPoint => "the pickup point",
-            Field::Note => "the customer's note",
+            ChangedField::Quantity if new.is_empty() => return write!(f, "{line} is gone"),
+            ChangedField::Quantity if old.is_empty() => return write!(f, "{new} of {line} is new"),
+            ChangedField::Quantity => return write!(f, "{new} of {line} instead of {old}"),
+            ChangedField::Total => return write!(f, "the customer pays {new} instead of {old}"),
+            ChangedField::Hold => {
+                return write!(f, "the goods no longer wait for a payment by {old}");
+            }
+            ChangedField::Price => &format!("the price of {line}"),
+            ChangedField::Product => "a line",
+            ChangedField::CreditNote => &format!("the credit note of refund {line}"),
+            ChangedField::Sku => &format!("the SKU of {line}"),
+            ChangedField::Options => &format!("the options of {line}"),
+            ChangedField::ShippingAddress => "the shipping address",
+            ChangedField::BillingAddress => "the billing address",
+            ChangedField::Contact => "the customer's name, e-mail address or phone",
+            ChangedField::CompanyNumbers => "the company's numbers",
+            ChangedField::PickupPoint => "the pickup point",
+            ChangedField::Note => "the customer's note",
         };
         write!(f, "{what} (now '{new}', was '{old}')")
     }
 }
 
-/// All differences in one phrase.
+/// All changes in one phrase.
 #[must_use]
-pub fn describe(differences: &[Difference]) -> String {
-    differences
+pub fn describe(changes: &[OrderChange]) -> String {
+    changes
         .iter()
         .map(ToString::to_string)
         .collect::<Vec<_>>()
@@ -122,7 +126,7 @@ pub fn describe(differences: &[Difference]) -> String {
 
 /// The changes from `old` to `new`; empty if the ERP would do the same for both.
 #[must_use]
-pub fn between(old: &Order, new: &Order) -> Vec<Difference> {
+pub fn between(old: &Order, new: &Order) -> Vec<OrderChange> {
     if old == new {
         return Vec::new();
     }
@@ -131,7 +135,7 @@ pub fn between(old: &Order, new: &Order) -> Vec<Difference> {
         match new.items.iter().find(|other| is_same_line(line, other)) {
             Some(other) => changes.extend(line_changes(line, other)),
             None => changes.push(of_line(
-                Field::Quantity,
+                ChangedField::Quantity,
                 line,
                 [quantity(line), String::new()],
             )),
@@ -141,13 +145,18 @@ pub fn between(old: &Order, new: &Order) -> Vec<Difference> {
         .items
         .iter()
         .filter(|line| !old.items.iter().any(|other| is_same_line(other, line)));
-    changes
-        .extend(added.map(|line| of_line(Field::Quantity, line, [String::new(), quantity(line)])));
+    changes.extend(added.map(|line| {
+        of_line(
+            ChangedField::Quantity,
+            line,
+            [String::new(), quantity(line)],
+        )
+    }));
 
     let mut compare = |field, counts: bool, value: fn(&Order) -> String| {
         let (old, new) = (value(old), value(new));
-        if counts && (old != new || field == Field::Hold) {
-            changes.push(Difference {
+        if counts && (old != new || field == ChangedField::Hold) {
+            changes.push(OrderChange {
                 field,
                 line: String::new(),
                 old,
@@ -156,24 +165,24 @@ pub fn between(old: &Order, new: &Order) -> Vec<Difference> {
         }
     };
     compare(
-        Field::Total,
+        ChangedField::Total,
         old.gross().is_some() && new.gross().is_some(),
         total,
     );
-    compare(Field::ShippingAddress, true, |order| {
+    compare(ChangedField::ShippingAddress, true, |order| {
         postal(order.shipping_address.as_ref())
     });
-    compare(Field::BillingAddress, true, |order| {
+    compare(ChangedField::BillingAddress, true, |order| {
         postal(order.billing_address.as_ref())
     });
-    compare(Field::Contact, true, contact);
-    compare(Field::CompanyNumbers, true, company_numbers);
-    compare(Field::PickupPoint, true, |order| {
+    compare(ChangedField::Contact, true, contact);
+    compare(ChangedField::CompanyNumbers, true, company_numbers);
+    compare(ChangedField::PickupPoint, true, |order| {
         joined(order.shipping_address.iter().map(|to| &to.pickup_point_id))
     });
-    compare(Field::Note, true, |order| joined([&order.note]));
+    compare(ChangedField::Note, true, |order| joined([&order.note]));
     let is_released = old.waits_for_payment() && !new.waits_for_payment();
-    compare(Field::Hold, is_released, |order| {
+    compare(ChangedField::Hold, is_released, |order| {
         joined(order.payment.iter().map(|payment| &payment.method))
     });
     changes
@@ -183,15 +192,15 @@ fn is_same_line(one: &OrderLine, other: &OrderLine) -> bool {
     one.line_id == other.line_id && (one.line_id.is_some() || one.name == other.name)
 }
 
-fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
+fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<OrderChange> {
     let mut changes = Vec::new();
     let mut add = |field, value: fn(&OrderLine) -> String| {
         changes.push(of_line(field, new, [old, new].map(value)))
     };
     if old.qty != new.qty {
-        add(Field::Quantity, quantity);
+        add(ChangedField::Quantity, quantity);
     } else if old.total != new.total {
-        add(Field::Price, |line| {
+        add(ChangedField::Price, |line| {
             line.total
                 .map(|total| total.normalize().to_string())
                 .unwrap_or_default()
@@ -204,7 +213,7 @@ fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
     let is_other_variant =
         old.variant_id.is_some() && new.variant_id.is_some() && old.variant_id != new.variant_id;
     if old.kind != new.kind || is_replaced || is_other_variant {
-        add(Field::Product, |line| {
+        add(ChangedField::Product, |line| {
             format!(
                 "{} {}",
                 line.kind.as_str(),
@@ -212,10 +221,10 @@ fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
             )
         });
     } else if has_other_sku {
-        add(Field::Sku, |line| joined([&line.sku]));
+        add(ChangedField::Sku, |line| joined([&line.sku]));
     }
     if new.kind == LineKind::Product && has_other_options(old, new) {
-        add(Field::Options, options);
+        add(ChangedField::Options, options);
     }
     changes
 }
@@ -239,8 +248,8 @@ pub fn has_other_options(old: &OrderLine, new: &OrderLine) -> bool {
                 .any(|attribute| !old.attributes.contains(attribute)))
 }
 
-fn of_line(field: Field, line: &OrderLine, [old, new]: [String; 2]) -> Difference {
-    Difference {
+fn of_line(field: ChangedField, line: &OrderLine, [old, new]: [String; 2]) -> OrderChange {
+    OrderChange {
         field,
         line: name(line),
         old,

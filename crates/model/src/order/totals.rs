@@ -25,7 +25,7 @@ pub(super) fn check(body: &Json, lines: &[Json], violations: &mut Violations) {
     else {
         return;
     };
-    let check = Check {
+    let check = TotalsCheck {
         totals,
         tolerance: currency.tolerance(lines.len()),
         currency,
@@ -57,14 +57,14 @@ fn tax_of(lines: &[Json]) -> Option<Decimal> {
     sum(taxes.map(|tax| tax.get("amount").and_then(valid::<Amount>)))
 }
 
-struct Check<'a> {
+struct TotalsCheck<'a> {
     totals: &'a Json,
     tolerance: Decimal,
     currency: Currency,
     violations: &'a mut Violations,
 }
 
-impl Check<'_> {
+impl TotalsCheck<'_> {
     fn with_tax_included(mut self, lines_total: Decimal) {
         let expected = sum([Some(lines_total), self.rounding()]);
         self.agree(

@@ -4,7 +4,7 @@
 //! staff have corrected in Odoo stays until the shop has a new one.
 
 use connector::Failure;
-use model::order::diff::{self, Difference, Field};
+use model::order::diff::{self, ChangedField, OrderChange};
 use serde_json::{Value, json};
 
 use super::books::Status;
@@ -13,27 +13,27 @@ use super::{Goal, Problems, Warning};
 use crate::delivery::{PICKING, instructions, shipping_method};
 use crate::{SALE, Session, accepted, html, is_draft, linked_id};
 
-const BUYER_FIELDS: &[Field] = &[
-    Field::ShippingAddress,
-    Field::BillingAddress,
-    Field::Contact,
-    Field::CompanyNumbers,
+const BUYER_FIELDS: &[ChangedField] = &[
+    ChangedField::ShippingAddress,
+    ChangedField::BillingAddress,
+    ChangedField::Contact,
+    ChangedField::CompanyNumbers,
 ];
 
 impl Goal<'_> {
     /// What the message itself changes.
-    fn changes(&self) -> Vec<Difference> {
+    fn changes(&self) -> Vec<OrderChange> {
         let content = &self.delivery.content;
         let Some((previous, order)) = content.previous.as_ref().zip(content.order.as_ref()) else {
             return Vec::new();
         };
         diff::between(previous, order)
             .into_iter()
-            .filter(|change| change.field != Field::Sku)
+            .filter(|change| change.field != ChangedField::Sku)
             .collect()
     }
 
-    fn touches(&self, fields: &[Field]) -> bool {
+    fn touches(&self, fields: &[ChangedField]) -> bool {
         self.changes()
             .iter()
             .any(|change| fields.contains(&change.field))
@@ -58,7 +58,7 @@ impl Session<'_> {
             let address = goal
                 .changes()
                 .into_iter()
-                .find(|change| change.field == Field::ShippingAddress);
+                .find(|change| change.field == ChangedField::ShippingAddress);
             if address.is_some() || !has_failed {
                 let text = address.filter(|_| has_failed).map(|change| change.new);
                 self.warn(
@@ -117,7 +117,7 @@ impl Session<'_> {
             posted.filter(|_| linked_id(&sale.record, "partner_id") != Some(buyer.customer))
         {
             values = json!({"partner_shipping_id": recipient});
-            if goal.touches(&[Field::BillingAddress, Field::CompanyNumbers]) {
+            if goal.touches(&[ChangedField::BillingAddress, ChangedField::CompanyNumbers]) {
                 let number = invoice.number.as_deref().unwrap_or_default();
                 problems.add(format!(
                     "the invoice {number} is posted for another customer; reverse it, and invoice the new one"
@@ -204,7 +204,7 @@ impl Session<'_> {
 
 /// Reports a new address that no delivery of ours can take any more.
 pub(super) fn check_address(goal: &Goal<'_>, sale: &Sale, problems: &mut Problems) {
-    if !goal.touches(&[Field::ShippingAddress, Field::PickupPoint]) {
+    if !goal.touches(&[ChangedField::ShippingAddress, ChangedField::PickupPoint]) {
         return;
     }
     let open = sale.open_deliveries();

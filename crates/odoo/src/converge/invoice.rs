@@ -241,8 +241,8 @@ fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
     let ledger = &goal.ledger;
     // With the policy *Delivered quantities*, Odoo would invoice the shipping line alone.
     let are_goods_final = has_shipped(ledger)
-        && !ledger.has_unsettled_return()
-        && (ledger.has_nothing_open() || ledger.balance().is_refunded_in_full());
+        && !ledger.has_outstanding_return()
+        && (ledger.has_nothing_open() || ledger.balance().is_fully_refunded());
     let is_ready =
         |line: &SaleLine| line.billable >= line.qty || (line.stock.is_some() && are_goods_final);
     if credits_deleted_refund(goal, books) || !sale.lines.iter().all(is_ready) {

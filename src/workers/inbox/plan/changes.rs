@@ -1,7 +1,7 @@
 //! An order that the shop has edited. Before the export ours is replaced, and after it amended.
 
 use connector::shop::{AmbiguousLine, Stage};
-use model::order::diff::{self, Difference, Field};
+use model::order::diff::{self, ChangedField, OrderChange};
 use model::order::{Address, Order};
 
 use super::{OurOrder, Plan, Step};
@@ -109,14 +109,14 @@ impl<'a> Plan<'a> {
     }
 
     /// The differences that matter in the order's state.
-    fn differences(&self, ours: &OurOrder, old: &Order, new: &Order) -> Vec<Difference> {
+    fn differences(&self, ours: &OurOrder, old: &Order, new: &Order) -> Vec<OrderChange> {
         let mut differences = diff::between(old, new);
         differences.retain(|difference| match difference.field {
             // Ignore a renamed SKU after the export: the sale's line already has its product.
-            Field::Sku => !ours.ledger.state().is_in_erp(),
+            ChangedField::Sku => !ours.ledger.state().is_in_erp(),
             // Amend the hold only if no payment will end it: after a switch to cash on delivery, or
             // if the payment was lower by a refund that we have not stored.
-            Field::Hold => {
+            ChangedField::Hold => {
                 ours.ledger.awaits_payment()
                     && (self.facts.current.payment.is_none() || !ours.ledger.paid().is_zero())
             }

@@ -63,7 +63,10 @@ impl Plan<'_> {
         let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
         let is_refunded =
             !is_old_news && !is_cancelled && self.is_refunded_before_delivery(ours, refunds);
-        let is_called_off = is_refunded && ours.ledger.is_called_off(self.unrecorded_refunds(ours));
+        let is_called_off = is_refunded
+            && ours
+                .ledger
+                .should_cancel_as_refunded(self.unrecorded_refunds(ours));
         let obstacle = (is_refunded && !is_called_off).then(|| obstacle_to_cancelling(ours));
         // An order that is ending needs no edit, unless the money to be recorded depends on it.
         let has_new_money =
@@ -97,7 +100,7 @@ impl Plan<'_> {
         if !cancels {
             self.check_declined_cancellation(ours);
             self.follow_hold(ours, true);
-            if !self.expected_balance(ours).is_refunded_in_full() {
+            if !self.expected_balance(ours).is_fully_refunded() {
                 self.check_refunded_goods(ours);
             }
         }
@@ -130,7 +133,7 @@ impl Plan<'_> {
         let balance = self.expected_balance(ours);
         let is_in_doubt = current.stage == Stage::Refunded
             && !balance.credited().is_zero()
-            && !balance.is_refunded_in_full();
+            && !balance.is_fully_refunded();
         if on_hold == (current.payment.is_some() && (current.on_hold || is_in_doubt)) {
             let step = if on_hold {
                 Step::Hold(ours.version)
@@ -156,7 +159,7 @@ impl Plan<'_> {
         }
         if ours.ledger.state() != OrderState::CancelDeclined(CancelledBy::Shop)
             || current.deleted
-            || self.expected_balance(ours).is_refunded_in_full()
+            || self.expected_balance(ours).is_fully_refunded()
         {
             return;
         }
@@ -189,7 +192,7 @@ impl Plan<'_> {
                 .iter()
                 .all(|(id, by_inbox)| !by_inbox || current.refund_ids.contains(id));
         let is_in_full = (current.stage == Stage::Refunded || has_same_figures)
-            && self.expected_balance(ours).is_refunded_in_full();
+            && self.expected_balance(ours).is_fully_refunded();
         // Version 0.2 took the refund of a completed order for a return. That sale stays settled.
         let was_settled = current.completed
             && current.stage == Stage::Refunded

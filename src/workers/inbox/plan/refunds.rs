@@ -177,7 +177,7 @@ impl<'a> Plan<'a> {
             issues,
             ..
         } = self.facts;
-        if self.are_refunds_hidden() && !ours.ledger.balance().is_refunded_in_full() {
+        if self.are_refunds_hidden() && !ours.ledger.balance().is_fully_refunded() {
             self.raise(Issue::new(IssueCode::RefundsHidden).subject(&self.subject("hidden")));
         }
         let known = current

@@ -73,7 +73,7 @@ impl Plan<'_> {
             OrderState::Cancelling(_) => {
                 waiting("That follows when the ERP has responded to the cancellation.")
             }
-            _ if !balance.is_refunded_in_full() => {
+            _ if !balance.is_fully_refunded() => {
                 let Some(rejection) = self.submit(Step::Reopen(ours.reopened_version), &json!({}))
                 else {
                     return;

@@ -3,7 +3,7 @@
 
 use chrono::TimeDelta;
 use connector::shop::{ShopPayment, ShopRefundLine};
-use model::ledger::{CancelledBy, Event, Fulfilment, Ledger, OrderState, StoredLedger};
+use model::ledger::{CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, StoredLedger};
 use model::order::Order;
 use serde_json::{Value, json};
 
@@ -237,7 +237,7 @@ impl Facts {
         self.here(|ours| {
             ours.ledger = ours
                 .ledger
-                .apply(&Event::Refunded("ref_1".to_owned(), refund))
+                .apply(&LedgerEvent::Refunded("ref_1".to_owned(), refund))
                 .unwrap()
         })
     }

@@ -135,12 +135,12 @@ async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger
         "goods_returned" => {
             for (line, goods) in ledger
                 .goods()
-                .filter(|(_, goods)| !goods.unsettled().is_zero())
+                .filter(|(_, goods)| !goods.outstanding_return().is_zero())
             {
                 ship_more(
                     play,
                     line.sku.as_deref().unwrap_or_default(),
-                    whole(goods.unsettled()),
+                    whole(goods.outstanding_return()),
                 );
             }
         }
