@@ -4,6 +4,7 @@
 use model::ledger::Balance;
 use model::money::{Currency, sum};
 use model::order::Order;
+use model::tolerance;
 use rust_decimal::Decimal;
 
 /// One sum.
@@ -124,9 +125,9 @@ fn is_rounding(order: &Order, difference: Decimal) -> bool {
         .as_ref()
         .and_then(|totals| totals.rounding)
         .unwrap_or_default();
-    let tolerance =
-        Currency::from_code(&order.currency).map(|currency| currency.tolerance(order.items.len()));
-    (difference - declared).abs() <= tolerance.unwrap_or_default()
+    let minor_unit =
+        Currency::from_code(&order.currency).map_or(Decimal::ZERO, Currency::minor_unit);
+    (difference - declared).abs() <= tolerance::sum_of_lines(minor_unit, order.items.len())
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::payment::Payment;
 use crate::refund::Refund;
 use crate::shipment::{Shipment, ShippedLine};
 use crate::time::Timestamp;
-use crate::token_enum;
+use crate::{token_enum, tolerance};
 
 mod balance;
 mod booked_by_hand;
@@ -342,7 +342,7 @@ impl Ledger {
         if balance.repaid.is_zero() {
             Decimal::ZERO
         } else {
-            Decimal::new(1, self.order.minor_digits())
+            tolerance::refund_of_goods(self.order.minor_unit())
         }
     }
 
@@ -388,7 +388,8 @@ impl Ledger {
             .filter(|(_, qty)| !qty.is_zero());
         let price = crate::money::sum(pieces.map(|(line, qty)| self.order.price_of(line, qty)));
         price.is_some_and(|price| {
-            price - self.credit_without_goods() <= Decimal::new(1, self.order.minor_digits())
+            price - self.credit_without_goods()
+                <= tolerance::refund_of_goods(self.order.minor_unit())
         })
     }
 

@@ -11,6 +11,7 @@ pub mod recipient;
 pub mod refund;
 pub mod shipment;
 pub mod time;
+pub mod tolerance;
 
 #[doc(hidden)]
 pub use const_str;

@@ -60,12 +60,6 @@ impl Currency {
     pub fn can_express(self, amount: Decimal) -> bool {
         amount.normalize().scale() <= self.minor_digits
     }
-
-    /// The rounding error allowed in a sum: one minor unit per line.
-    #[must_use]
-    pub fn tolerance(self, lines: usize) -> Decimal {
-        self.minor_unit() * Decimal::from(lines)
-    }
 }
 
 /// Parses a decimal exactly. `None` if it is invalid or has more than 28 digits.
@@ -109,15 +103,6 @@ mod tests {
             assert!(currency.can_express(amount(fits)), "{code} {fits}");
             assert!(!currency.can_express(amount(too_fine)), "{code} {too_fine}");
         }
-    }
-
-    #[test]
-    fn tolerance_is_one_minor_unit_per_line() {
-        let tolerance =
-            |code: &str, lines| Currency::from_code(code).map(|currency| currency.tolerance(lines));
-        assert_eq!(tolerance("JPY", 3), Some(amount("3")));
-        assert_eq!(tolerance("EUR", 3), Some(amount("0.03")));
-        assert_eq!(tolerance("KWD", 1_000), Some(amount("1")));
     }
 
     #[test]

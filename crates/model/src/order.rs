@@ -250,6 +250,12 @@ impl Order {
         Currency::from_code(&self.currency).map_or(2, Currency::minor_digits)
     }
 
+    /// The smallest amount of its currency, such as 0.01 EUR.
+    #[must_use]
+    pub fn minor_unit(&self) -> Decimal {
+        Decimal::new(1, self.minor_digits())
+    }
+
     /// What the customer pays for a quantity of a line, including tax. `None` without a price.
     #[must_use]
     pub fn price_of(&self, line: &OrderLine, qty: Decimal) -> Option<Decimal> {

@@ -11,6 +11,7 @@ use connector::{Failure, Receipt};
 use model::ledger::{Ledger, RefundEntry, Split, Stop, StoredLedger};
 use model::order::{Order, OrderLine};
 use model::refund::Refund;
+use model::tolerance;
 use rust_decimal::Decimal;
 
 use super::{SALE, Session, gone, is_draft, not_visible};
@@ -98,9 +99,9 @@ impl<'a> Goal<'a> {
             .filter(|entry| entry.credit().is_some())
     }
 
-    /// The shop and Odoo round each document on its own, so amounts this close count as equal.
+    /// Amounts this close count as equal.
     fn tolerance(&self) -> Decimal {
-        Decimal::new(3, self.order.minor_digits())
+        tolerance::booking(self.order.minor_unit())
     }
 }
 

@@ -7,12 +7,10 @@ use model::body::Body;
 use model::json::Json;
 use model::money::{Currency, sum};
 use model::order::{Order, Totals};
+use model::tolerance;
 use rust_decimal::Decimal;
 
 use super::price::{PRICE_DIGITS, amount, leaves_taxes_to_the_erp, rounded, tax};
-
-/// The largest difference, in minor units, that counts as rounding.
-const MAX_ROUNDING: usize = 10;
 
 /// The figures of a sale in the ERP.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +42,6 @@ pub fn rounding(sale: &Sale<'_>, order: &Order) -> Result<Option<Decimal>, Strin
     let minor_unit = Currency::from_code(ours)
         .map(Currency::minor_unit)
         .unwrap_or_default();
-    let tolerance = minor_unit * Decimal::from(MAX_ROUNDING);
     let Some((theirs, ours)) = totals(sale, order, minor_unit.scale()) else {
         let ours = order.items.len();
         let theirs = sale.lines;
@@ -56,12 +53,12 @@ pub fn rounding(sale: &Sale<'_>, order: &Order) -> Result<Option<Decimal>, Strin
     };
     let theirs = theirs.ok_or_else(|| format!("an unknown total, ours is {ours}"))?;
     let remainder = ours - theirs;
-    let is_rounding = sale.is_draft && remainder.abs() <= tolerance + price_precision_error(order);
+    let is_rounding = sale.is_draft
+        && remainder.abs() <= tolerance::total_of_draft(minor_unit) + price_precision_error(order);
     if !remainder.is_zero() && !is_rounding {
         return Err(format!("a total of {theirs}, ours is {ours}"));
     }
-    // Tax may be rounded per line or per order, so allow half a minor unit per line.
-    let of_tax = minor_unit * Decimal::from(MAX_ROUNDING.max(order.items.len() / 2));
+    let of_tax = tolerance::tax_of_sale(minor_unit, order.items.len());
     match (sale.total.zip(sale.untaxed), tax_of(order)) {
         (Some((total, untaxed)), Some(ours)) if (total - untaxed - ours).abs() > of_tax => {
             Err(format!(
@@ -101,7 +98,7 @@ fn price_precision_error(order: &Order) -> Decimal {
         .as_ref()
         .and_then(|totals| totals.rounding)
         .unwrap_or_default();
-    pieces * Decimal::new(5, PRICE_DIGITS + 1) + rounding.abs()
+    tolerance::unit_prices(pieces, PRICE_DIGITS) + rounding.abs()
 }
 
 /// The order's total tax, if known.

@@ -3,6 +3,7 @@
 
 use model::money::{Currency, sum};
 use model::order::{LineKind, Order, OrderLine, Tax};
+use model::tolerance;
 use rust_decimal::Decimal;
 
 use super::price::{amount, leaves_taxes_to_the_erp, rounded};
@@ -108,8 +109,7 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
     let whole = amount(line)?;
     let minor_unit = currency.minor_unit();
     let mut parts = Vec::new();
-    // Half a minor unit of rounding in a tax is many times that in its base.
-    let mut tolerance = minor_unit;
+    let mut allowed_error = minor_unit;
     for tax in &line.taxes {
         let rate = tax.rate? / Decimal::ONE_HUNDRED;
         let tax_amount = tax.amount?;
@@ -120,7 +120,7 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
                 Decimal::ZERO
             };
             parts.push((tax, tax_amount.checked_div(rate)?.checked_add(included)?));
-            tolerance += minor_unit.checked_div(rate)? / Decimal::TWO;
+            allowed_error += tolerance::base_of_tax(minor_unit, rate)?;
         }
     }
     // Taxes that each apply to the whole line add up to a multiple of it.
@@ -129,7 +129,7 @@ fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
         .checked_sub(whole.checked_mul(Decimal::from(parts.len().max(2)))?)?
         .abs();
     let error = bases.checked_sub(whole)?.abs();
-    if parts.is_empty() || error > tolerance || error >= error_if_stacked {
+    if parts.is_empty() || error > allowed_error || error >= error_if_stacked {
         return None;
     }
     // An error in the base matters least at the lowest rate, so that part takes the remainder.

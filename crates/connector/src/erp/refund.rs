@@ -9,6 +9,7 @@ use model::ledger::Balance;
 use model::money::{Currency, sum};
 use model::order::{LineKind, Order, OrderLine, Tax, Totals};
 use model::refund::{Refund, RefundedLine};
+use model::tolerance;
 use rust_decimal::Decimal;
 
 use super::line_taxes;
@@ -118,11 +119,8 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
         .flat_map(|named| named_lines(named, order, digits))
         .collect();
     let rest = refund.amount - total(&items);
-    // A few cents of rounding by the shop.
-    if let Some(first) = items
-        .first_mut()
-        .filter(|_| rest.abs() <= Decimal::new(5, digits))
-    {
+    let is_rounding = rest.abs() <= tolerance::lines_of_refund(order.minor_unit());
+    if is_rounding && let Some(first) = items.first_mut() {
         first.total = first.total.map(|total| total + rest);
         return items;
     }

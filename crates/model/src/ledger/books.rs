@@ -4,7 +4,7 @@ use rust_decimal::Decimal;
 
 use crate::body::{List, SignedDecimal, Text};
 use crate::order::MAX_LINES;
-use crate::token_enum;
+use crate::{token_enum, tolerance};
 
 token_enum! {
     /// Whether a document charges or credits the customer.
@@ -71,7 +71,9 @@ impl Books {
     #[must_use]
     pub fn tolerance(&self, minor_digits: u32) -> Decimal {
         let has_estimate = !self.documents.is_empty() && !self.to_invoice.is_zero();
-        Decimal::new(2, minor_digits)
-            * Decimal::from(self.documents.len() + usize::from(has_estimate))
+        tolerance::net_sale(
+            Decimal::new(1, minor_digits),
+            self.documents.len() + usize::from(has_estimate),
+        )
     }
 }

@@ -8,6 +8,7 @@ use crate::body::{List, Text, UnsignedDecimal};
 use crate::order::{MAX_LINES, Order};
 use crate::refund::{Refund, RefundedLine};
 use crate::shipment::ShippedLine;
+use crate::tolerance;
 
 crate::body! {
     /// What a refund means for the sale. An edit of the order can change that later.
@@ -80,7 +81,8 @@ impl RefundEntry {
             let cut = excess.min(before);
             if cut > Decimal::ZERO {
                 // A piece counts only if the credit covers all of it, give or take the shop's rounding.
-                let covered = (before - cut + Decimal::new(2, order.minor_digits())).min(before);
+                let covered =
+                    (before - cut + tolerance::whole_pieces(order.minor_unit())).min(before);
                 let qty =
                     (covered / before * item.qty).trunc_with_scale(item.qty.normalize().scale());
                 item.qty = if cut == before { Decimal::ZERO } else { qty };
@@ -179,7 +181,7 @@ impl Ledger {
     /// After an edit: goods that were refunded, and are now also struck from the order, count once.
     pub(super) fn repay_struck_goods(&mut self, previous: &Order) {
         let mut overpaid = self.balance().overpaid();
-        let rounding = Decimal::new(2, previous.minor_digits());
+        let rounding = tolerance::whole_pieces(previous.minor_unit());
         // Before the payment they do not, because the shop then charges the total less all refunds.
         for line in previous.items.iter().filter(|_| !self.paid.is_zero()) {
             let Some(line_id) = &line.line_id else {

@@ -9,6 +9,7 @@ use super::Amount;
 use crate::body::{Violations, code, valid};
 use crate::json::Json;
 use crate::money::{Currency, sum};
+use crate::tolerance;
 
 /// Adds the violations of the totals.
 pub(super) fn check(body: &Json, lines: &[Json], violations: &mut Violations) {
@@ -27,7 +28,7 @@ pub(super) fn check(body: &Json, lines: &[Json], violations: &mut Violations) {
     };
     let check = TotalsCheck {
         totals,
-        tolerance: currency.tolerance(lines.len()),
+        tolerance: tolerance::sum_of_lines(currency.minor_unit(), lines.len()),
         currency,
         violations,
     };
