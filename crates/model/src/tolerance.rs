@@ -43,8 +43,8 @@ pub fn lines_of_refund(minor_unit: Decimal) -> Decimal {
 
 /// Between the true base of a tax and the base that is computed from the tax's amount.
 ///
-/// The amount can be off by half a cent. At a `rate` of 0.1, that is five cents in the base. Returns
-/// `None` if the rate is zero.
+/// The amount can be off by half a cent. At a `rate` of 0.1, that is five cents in the base.
+/// Returns `None` if the rate is zero.
 #[must_use]
 pub fn base_of_tax(minor_unit: Decimal, rate: Decimal) -> Option<Decimal> {
     Some(minor_unit.checked_div(rate)? / Decimal::TWO)
@@ -68,7 +68,8 @@ pub fn unit_prices(pieces: Decimal, price_digits: u32) -> Decimal {
     pieces * Decimal::new(5, price_digits + 1)
 }
 
-/// Between an order's tax and the tax in the ERP: half a cent for each line, and at least ten cents.
+/// Between an order's tax and the tax in the ERP: half a cent for each line, and at least ten
+/// cents.
 ///
 /// One system may round the tax of each line, and the other only the tax of the order.
 #[must_use]

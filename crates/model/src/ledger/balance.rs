@@ -4,11 +4,13 @@ use rust_decimal::Decimal;
 
 /// The sums of an order, in its currency and including tax.
 ///
-/// A refund *credits* the sale and gets a credit note, or *repays* money that is no longer due and
-/// gets none, or does some of each.
+/// A customer pays 100. The shop reduces the order to 70, and refunds 40. Then `total` is 70,
+/// `paid` is 100 and `refunded` is 40. Of that refund, 30 are `repaid` and 10 are credited. The net
+/// sale is 60, and so is net paid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Balance {
-    /// What the order costs now. Without it every refund is a credit, and no money is compared.
+    /// What the order costs now. If the shop has sent no total, every refund is a credit, and the
+    /// net sale is not compared with the ERP.
     pub total: Option<Decimal>,
     /// The sum of the payments.
     pub paid: Decimal,
@@ -16,93 +18,124 @@ pub struct Balance {
     pub refunded: Decimal,
     /// The part of `refunded` that returned an overpayment.
     pub repaid: Decimal,
-    /// The part of `refunded` that moved no money, because it had not been paid.
+    /// The part of `refunded` that moved no money, because the customer had not paid it.
     pub waived: Decimal,
-    /// Whether the order is cancelled. That changes no other field, so it can be reopened.
+    /// Whether the order is cancelled. A cancellation changes no other field, so that the order can
+    /// be reopened.
     pub is_cancelled: bool,
 }
 
 impl Balance {
-    /// What the credit notes must add up to.
+    /// The part of the refunds that lowers the sale. The credit notes must add up to this.
     #[must_use]
     pub fn credited(&self) -> Decimal {
         self.refunded - self.repaid
     }
 
-    /// What the ERP must have invoiced in the end, less its credit notes.
+    /// The order's total less its credits, or zero if the order is cancelled. In the end, the ERP's
+    /// invoices less its credit notes must come to this. `None` if an active order has no total.
     #[must_use]
     pub fn net_sale(&self) -> Option<Decimal> {
         if self.is_cancelled {
-            Some(Decimal::ZERO)
-        } else {
-            Some(self.total? - self.credited())
+            return Some(Decimal::ZERO);
         }
+
+        Some(self.total? - self.credited())
     }
 
     /// The money that the customer has paid and not got back.
     #[must_use]
     pub fn net_paid(&self) -> Decimal {
-        self.paid - (self.refunded - self.waived)
+        let returned_to_customer = self.refunded - self.waived;
+        self.paid - returned_to_customer
     }
 
-    /// Above zero what we owe the customer, below zero what the customer owes us.
+    /// What the business owes the customer. A negative amount is what the customer owes. `None` if
+    /// the net sale is unknown.
     #[must_use]
     pub fn owed(&self) -> Option<Decimal> {
         Some(self.net_paid() - self.net_sale()?)
     }
 
-    /// Whether credits have taken the whole sale back. A repayment takes nothing back, even if it
-    /// is as high as the total.
+    /// Whether credits have taken the whole sale back.
+    ///
+    /// Repayments do not count. If an order of 100 is reduced to 50, and 50 are repaid, the
+    /// customer still buys goods for 50.
     #[must_use]
     pub fn is_fully_refunded(&self) -> bool {
-        self.credited() > Decimal::ZERO && self.total.is_some_and(|total| self.credited() >= total)
+        let Some(total) = self.total else {
+            return false;
+        };
+
+        let credited = self.credited();
+        credited > Decimal::ZERO && credited >= total
     }
 
-    /// Whether payments cover the sale. Any payment covers an unknown total.
+    /// Whether there is a payment, and nothing is left to pay. If the order has no total, any
+    /// payment is enough.
     #[must_use]
     pub fn is_paid(&self) -> bool {
-        self.paid > Decimal::ZERO && self.payable().is_none_or(|rest| rest.is_zero())
+        let has_payment = self.paid > Decimal::ZERO;
+        has_payment && self.payable().is_none_or(|unpaid| unpaid.is_zero())
     }
 
-    /// The highest further payment. `None` means no limit.
+    /// What is left to pay, and so the highest payment that can be added. `None` if the order has
+    /// no total, which means no limit.
+    ///
+    /// A cancellation does not lower this amount, because a payment may already be on its way.
     #[must_use]
     pub fn payable(&self) -> Option<Decimal> {
-        Some((self.as_active().net_sale()? - self.net_paid()).max(Decimal::ZERO))
+        let net_sale = self.ignoring_cancellation().net_sale()?;
+        let unpaid = net_sale - self.net_paid();
+
+        Some(unpaid.max(Decimal::ZERO))
     }
 
-    /// The highest further refund: the rest of the sale, and any overpayment.
+    /// The highest refund that can be added: the net sale or net paid, whichever is higher.
+    ///
+    /// An unpaid order of 100 can be refunded by 100. So can an order that was paid with 100 and
+    /// then reduced to 70. A cancellation does not lower this amount.
     #[must_use]
     pub fn refundable(&self) -> Decimal {
-        self.as_active()
-            .net_sale()
-            .unwrap_or_default()
-            .max(self.net_paid())
-            .max(Decimal::ZERO)
+        let net_sale = self.ignoring_cancellation().net_sale().unwrap_or_default();
+
+        net_sale.max(self.net_paid()).max(Decimal::ZERO)
     }
 
-    /// The balance after a further refund. It repays any overpayment first, and moves no more money
-    /// than was paid.
+    /// The balance after a further refund of `amount`.
+    ///
+    /// The refund moves no more money than the customer has paid, and its rest is waived. The money
+    /// that it moves repays any overpayment first. With 100 paid for a total of 70, a refund of 40
+    /// repays 30. With 25 paid for a total of 70, the same refund repays nothing, and waives 15.
     #[must_use]
     pub fn with_refund(&self, amount: Decimal) -> Balance {
-        let paid_out = amount.min(self.net_paid().max(Decimal::ZERO));
+        let available = self.net_paid().max(Decimal::ZERO);
+        let moved_money = amount.min(available);
+        let repayment = moved_money.min(self.overpaid());
+
         Balance {
             refunded: self.refunded + amount,
-            repaid: self.repaid + paid_out.min(self.overpaid()),
-            waived: self.waived + amount - paid_out,
+            repaid: self.repaid + repayment,
+            waived: self.waived + amount - moved_money,
             ..*self
         }
     }
 
-    /// What was paid beyond the total, and is not repaid yet.
+    /// What the customer has paid beyond the net sale, and not got back yet. Zero if the order has
+    /// no total. A cancellation does not make an order overpaid.
     pub(super) fn overpaid(&self) -> Decimal {
-        self.as_active()
-            .owed()
-            .filter(|_| !self.paid.is_zero())
-            .unwrap_or_default()
-            .max(Decimal::ZERO)
+        // The net sale is negative if an edit reduces an order below its credits. Without a
+        // payment, that is no overpayment.
+        if self.paid.is_zero() {
+            return Decimal::ZERO;
+        }
+
+        let owed = self.ignoring_cancellation().owed().unwrap_or_default();
+        owed.max(Decimal::ZERO)
     }
 
-    fn as_active(&self) -> Balance {
+    /// The same balance, as if the order were not cancelled.
+    fn ignoring_cancellation(&self) -> Balance {
         Balance {
             is_cancelled: false,
             ..*self

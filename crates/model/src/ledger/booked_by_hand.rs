@@ -50,7 +50,8 @@ impl Ledger {
         }
     }
 
-    /// Counts the shop's payment, which was booked by hand, as far as the order's total explains it.
+    /// Counts the shop's payment, which was booked by hand, as far as the order's total explains
+    /// it.
     ///
     /// The order costs 100 here, and the payment is 130. The shop has raised the order, and that
     /// edit has not reached the ledger. So 100 count as paid, and 30 wait in `paid_ahead` for the

@@ -9,9 +9,9 @@ use crate::{token_enum, tolerance};
 token_enum! {
     /// Whether a document charges or credits the customer.
     pub enum DocumentKind {
-        /// It charges.
+        /// The document charges the customer.
         Invoice = "invoice",
-        /// It credits.
+        /// The document credits the customer.
         CreditNote = "credit_note",
     }
 }
@@ -54,26 +54,39 @@ impl Books {
             .sum()
     }
 
-    /// Invoices less credit notes, once the missing invoices are made. When the sale `is_finished`,
-    /// nobody is expected to invoice again what staff have reversed.
+    /// The ERP's invoices less its credit notes, including what the ERP is still going to invoice.
+    /// `is_finished` says that the ERP has nothing left to ship.
+    ///
+    /// Staff reverse 30 of an invoice of 100, so the ERP lists 30 as still to invoice. While goods
+    /// are open, the next invoice is expected to include those 30, and the net sale is 100. Once
+    /// the sale is finished, no such invoice is expected, and the net sale is 70.
     #[must_use]
     pub fn net_sale(&self, is_finished: bool) -> Decimal {
-        let expected = if is_finished {
+        let invoiced = self.sum_of(DocumentKind::Invoice);
+        let credited = self.sum_of(DocumentKind::CreditNote);
+        let still_expected = if is_finished {
             self.to_invoice - self.reversed
         } else {
             self.to_invoice
         };
-        self.sum_of(DocumentKind::Invoice) - self.sum_of(DocumentKind::CreditNote) + expected
+
+        invoiced - credited + still_expected
     }
 
-    /// How far rounding can move the net sale: the ERP rounds each document, and its tax, on its own.
-    /// Beside other documents, the one still to be made counts too: its total is an estimate from rounded lines.
+    /// How far rounding can move the net sale of these books, in a currency with `minor_digits`
+    /// decimals. The tolerance grows with the number of documents.
     #[must_use]
     pub fn tolerance(&self, minor_digits: u32) -> Decimal {
-        let has_estimate = !self.documents.is_empty() && !self.to_invoice.is_zero();
-        tolerance::net_sale(
-            Decimal::new(1, minor_digits),
-            self.documents.len() + usize::from(has_estimate),
-        )
+        let mut documents = self.documents.len();
+
+        // A document that is still to follow others counts too, because its total is an estimate
+        // from rounded lines. Before the first document, the sale's own total is exact.
+        let has_further_document = documents > 0 && !self.to_invoice.is_zero();
+        if has_further_document {
+            documents += 1;
+        }
+
+        let minor_unit = Decimal::new(1, minor_digits);
+        tolerance::net_sale(minor_unit, documents)
     }
 }

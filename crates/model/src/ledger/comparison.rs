@@ -19,13 +19,13 @@ pub struct ErpSale<'a> {
     pub is_finished: bool,
     /// Whether goods have left, and not all have come back.
     pub customer_has_goods: bool,
-    /// Whether its goods can leave.
+    /// Whether the warehouse would ship the goods.
     pub dispatch: Dispatch,
-    /// The order's product lines, without services.
+    /// The order's product lines, without services, each with the ERP's quantities.
     pub lines: Vec<(&'a OrderLine, ErpGoods)>,
     /// The goods that the ERP charges for and the order does not have, by name.
     pub other_lines: Vec<(String, ErpGoods)>,
-    /// Its money, if this kind of ERP reports it.
+    /// The sale's books, if this kind of ERP reports them.
     pub books: Option<Books>,
     /// The payments that the service has booked.
     pub payments: Vec<ComparedPayment>,
@@ -34,7 +34,7 @@ pub struct ErpSale<'a> {
 /// Whether the warehouse would ship a sale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dispatch {
-    /// A delivery is open.
+    /// A delivery order is open.
     Open,
     /// The goods are held back, and it is up to the service to release them.
     Held,
@@ -46,25 +46,25 @@ pub enum Dispatch {
 /// The ERP's quantities of one line, in the unit of the order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ErpGoods {
-    /// What has left, including replacements.
+    /// What has left the warehouse, including pieces that were sent again.
     pub shipped: Decimal,
     /// What has come back.
     pub returned: Decimal,
-    /// What open deliveries hold. `None` while the ERP has not planned them, or does not say.
+    /// What open delivery orders hold. `None` while the ERP has not planned them, or does not say.
     pub open: Option<Decimal>,
     /// What is announced to come back.
     pub returning: Decimal,
 }
 
 impl ErpGoods {
-    /// What the customer has.
+    /// What the customer has now.
     #[must_use]
     pub fn kept(&self) -> Decimal {
         self.shipped - self.returned
     }
 
-    /// What the customer has once all open transfers are done.
-    fn in_the_end(&self) -> Decimal {
+    /// What the customer has once all open goods have left and all announced returns are back.
+    fn kept_in_the_end(&self) -> Decimal {
         self.kept() + self.open.unwrap_or_default() - self.returning
     }
 }
@@ -158,7 +158,8 @@ crate::body! {
 }
 
 impl Difference {
-    fn of(kind: DifferenceKind) -> Difference {
+    /// A difference in status, which has no figures.
+    fn without_figures(kind: DifferenceKind) -> Difference {
         Difference {
             kind,
             name: None,
@@ -167,6 +168,7 @@ impl Difference {
         }
     }
 
+    /// A difference between two quantities or amounts. `name` is that of the line or the payment.
     fn between(
         kind: DifferenceKind,
         name: Option<&str>,
@@ -189,195 +191,274 @@ impl Difference {
 }
 
 impl ComparedLine {
-    fn new(line_id: Option<String>, name: &str, ours: Goods, theirs: &ErpGoods) -> ComparedLine {
-        let Goods {
-            ordered, credited, ..
-        } = ours;
-        let ErpGoods {
-            shipped,
-            returned,
-            open,
-            ..
-        } = *theirs;
+    fn new(line_id: Option<String>, name: &str, goods: Goods, erp: &ErpGoods) -> ComparedLine {
         ComparedLine {
             line_id,
             name: name.to_owned(),
-            ordered,
-            credited,
-            shipped,
-            returned,
-            open,
+            ordered: goods.ordered,
+            credited: goods.credited,
+            shipped: erp.shipped,
+            returned: erp.returned,
+            open: erp.open,
         }
     }
 }
 
 impl Ledger {
-    /// Compares the order with its sale. The ledger must have the sale's shipments and returns, and
-    /// the sale all of the order's messages.
+    /// Sets the order beside its sale, and lists their differences.
+    ///
+    /// Both sides must be up to date: the ledger must have the sale's shipments and returns, and
+    /// all of the order's messages must have reached the ERP.
     #[must_use]
     pub fn compare(&self, sale: &ErpSale<'_>) -> Comparison {
-        let mut differences = Vec::new();
-        if self.state.is_cancelled() && !sale.is_cancelled {
-            // The goods then differ for the same reason.
-            differences.push(Difference::of(DifferenceKind::ActiveSale));
-            differences.extend(self.compare_net_sale(sale));
-        } else {
-            differences.extend(self.compare_status(sale).map(Difference::of));
-            differences.extend(
-                self.has_outstanding_return()
-                    .then(|| Difference::of(DifferenceKind::OutstandingReturn)),
-            );
-            if !sale.is_cancelled && !self.balance().is_fully_refunded() {
-                differences.extend(self.shortfalls(sale));
-                differences.extend(self.excesses(sale));
-            }
-            differences.extend(self.compare_net_sale(sale));
-            differences.extend(sale.payments.iter().filter_map(compare_payment));
-        }
-        let ordered = sale.lines.iter();
-        let ordered = ordered.map(|(line, erp)| {
-            ComparedLine::new(line.line_id.clone(), name(line), self.goods_of(line), erp)
-        });
-        let others = sale
-            .other_lines
-            .iter()
-            .map(|(name, erp)| ComparedLine::new(None, name, Goods::default(), erp));
+        let books = sale.books.as_ref();
+
         Comparison {
             shop_net_sale: self.balance().net_sale(),
-            erp_net_sale: sale
-                .books
-                .as_ref()
-                .map(|books| books.net_sale(sale.is_finished)),
-            books: sale.books.clone(),
-            lines: ordered.chain(others).collect(),
+            erp_net_sale: books.map(|books| books.net_sale(sale.is_finished)),
+            books: books.cloned(),
+            lines: self.compared_lines(sale),
             payments: sale.payments.clone(),
+            differences: self.differences(sale),
+        }
+    }
+
+    /// Compares the order with an ERP that has no sale for it, for example because staff have
+    /// deleted the sale. `last_books` are the books of the previous comparison, if it had any.
+    ///
+    /// The missing sale is a difference if the order should have a sale, or if the sale's invoices
+    /// and credit notes do not add up to zero.
+    #[must_use]
+    pub fn compare_without_sale(&self, last_books: Option<&Books>) -> Comparison {
+        // Documents outlive their sale, but nothing more is going to be invoiced.
+        let books = Books {
+            total: Decimal::ZERO,
+            to_invoice: Decimal::ZERO,
+            reversed: Decimal::ZERO,
+            documents: last_books.map_or_else(Vec::new, |last| last.documents.clone()),
+        };
+        let erp_net_sale = books.net_sale(true);
+        let has_documents = !books.documents.is_empty();
+
+        let should_have_sale =
+            self.state.is_in_erp() && !self.should_cancel_as_refunded(Decimal::ZERO);
+        let mut differences = Vec::new();
+        if should_have_sale || !erp_net_sale.is_zero() {
+            differences.push(Difference::without_figures(DifferenceKind::MissingSale));
+        }
+
+        Comparison {
+            shop_net_sale: self.balance().net_sale(),
+            erp_net_sale: Some(erp_net_sale),
+            books: has_documents.then_some(books),
+            lines: Vec::new(),
+            payments: Vec::new(),
             differences,
         }
     }
 
-    /// Compares the order with an ERP that has no sale for it. The documents of its `last` known books
-    /// outlive the sale.
-    #[must_use]
-    pub fn compare_without_sale(&self, last: Option<&Books>) -> Comparison {
-        let books = last.map(|last| Books {
-            total: Decimal::ZERO,
-            to_invoice: Decimal::ZERO,
-            reversed: Decimal::ZERO,
-            documents: last.documents.clone(),
-        });
-        let invoiced = books
-            .as_ref()
-            .map_or(Decimal::ZERO, |books| books.net_sale(true));
-        let is_missing = !invoiced.is_zero()
-            || (self.state.is_in_erp() && !self.should_cancel_as_refunded(Decimal::ZERO));
-        Comparison {
-            shop_net_sale: self.balance().net_sale(),
-            erp_net_sale: Some(invoiced),
-            books: books.filter(|books| !books.documents.is_empty()),
-            lines: Vec::new(),
-            payments: Vec::new(),
-            differences: Vec::from_iter(
-                is_missing.then(|| Difference::of(DifferenceKind::MissingSale)),
-            ),
-        }
-    }
+    /// The quantities of both sides: first the order's lines, and then those that only the ERP has.
+    fn compared_lines(&self, sale: &ErpSale<'_>) -> Vec<ComparedLine> {
+        let mut lines = Vec::new();
 
-    fn compare_status(&self, sale: &ErpSale<'_>) -> Option<DifferenceKind> {
-        if sale.is_cancelled {
-            let is_unsettled = sale.customer_has_goods && !self.balance().is_fully_refunded();
-            return is_unsettled.then_some(DifferenceKind::CancelledSale);
-        }
-        // Any other stop can begin after a parcel has left.
-        let has_left_unpaid = self.stop() == Some(Stop::AwaitingPayment) && sale.customer_has_goods;
-        match (self.stop(), sale.dispatch) {
-            (Some(_), Dispatch::Open) => Some(DifferenceKind::NotStopped),
-            (None, Dispatch::Held) => Some(DifferenceKind::NotReleased),
-            _ => (has_left_unpaid && sale.books.is_some()).then_some(DifferenceKind::NotStopped),
-        }
-    }
-
-    fn shortfalls(&self, sale: &ErpSale<'_>) -> Vec<Difference> {
-        let mut differences = Vec::new();
-        let mut lacking = Vec::new();
-        let mut have_come_back = true;
         for (line, erp) in &sale.lines {
-            let recorded = self.goods_of(line);
-            // Shipments do not list a line without an id, nor more than was ordered at the time.
-            let at_least = if line.line_id.is_some() {
-                erp.kept()
-            } else {
-                erp.shipped
-            };
-            let to_ship = Goods {
-                shipped: recorded.shipped.max(at_least),
-                ..recorded
+            let line_id = line.line_id.clone();
+            let goods = self.goods_of(line);
+            lines.push(ComparedLine::new(line_id, name_of(line), goods, erp));
+        }
+        for (name, erp) in &sale.other_lines {
+            lines.push(ComparedLine::new(None, name, Goods::default(), erp));
+        }
+
+        lines
+    }
+
+    /// All differences between the order and its sale: in status, in goods and in money.
+    fn differences(&self, sale: &ErpSale<'_>) -> Vec<Difference> {
+        let mut differences = Vec::new();
+
+        // If only the order is cancelled, its goods differ for that same reason, and are not
+        // listed.
+        if self.state.is_cancelled() && !sale.is_cancelled {
+            differences.push(Difference::without_figures(DifferenceKind::ActiveSale));
+            differences.extend(self.difference_in_net_sale(sale));
+            return differences;
+        }
+
+        if let Some(kind) = self.difference_in_status(sale) {
+            differences.push(Difference::without_figures(kind));
+        }
+        if self.has_outstanding_return() {
+            differences.push(Difference::without_figures(
+                DifferenceKind::OutstandingReturn,
+            ));
+        }
+
+        let are_goods_expected = !sale.is_cancelled && !self.balance().is_fully_refunded();
+        if are_goods_expected {
+            differences.extend(self.shortfalls(sale));
+            differences.extend(self.excesses(sale));
+        }
+
+        differences.extend(self.difference_in_net_sale(sale));
+        differences.extend(sale.payments.iter().filter_map(difference_in_payment));
+
+        differences
+    }
+
+    /// Whether the ERP ships goods that may not ship, holds back goods that may, or has cancelled a
+    /// sale whose goods the customer still has.
+    fn difference_in_status(&self, sale: &ErpSale<'_>) -> Option<DifferenceKind> {
+        if sale.is_cancelled {
+            // After a full refund, the customer may keep the goods.
+            if sale.customer_has_goods && !self.balance().is_fully_refunded() {
+                return Some(DifferenceKind::CancelledSale);
             }
-            .open();
-            let Some(open) = erp.open.filter(|open| *open < to_ship) else {
+            return None;
+        }
+
+        let stop = self.stop();
+        if stop.is_some() && sale.dispatch == Dispatch::Open {
+            return Some(DifferenceKind::NotStopped);
+        }
+        if stop.is_none() && sale.dispatch == Dispatch::Held {
+            return Some(DifferenceKind::NotReleased);
+        }
+
+        // The wait for the first payment begins before the export, so no goods should have left.
+        // Any other stop can begin after a shipment. Only an ERP that reports its books is checked.
+        let has_shipped_unpaid = stop == Some(Stop::AwaitingPayment) && sale.customer_has_goods;
+        if has_shipped_unpaid && sale.books.is_some() {
+            return Some(DifferenceKind::NotStopped);
+        }
+
+        None
+    }
+
+    /// The lines of which the ERP is going to ship too little.
+    ///
+    /// Of eight mugs, five have shipped, and the ERP's delivery order holds two. The customer will
+    /// have seven mugs instead of eight, which is a shortfall.
+    fn shortfalls(&self, sale: &ErpSale<'_>) -> Vec<Difference> {
+        let mut shortfalls = Vec::new();
+        let mut lacking_pieces = Vec::new();
+        let mut have_all_come_back = true;
+
+        for (line, erp) in &sale.lines {
+            // A line cannot be judged before the ERP has planned its delivery order.
+            let Some(open_in_erp) = erp.open else {
                 continue;
             };
-            let due = erp.kept() + to_ship;
-            differences.push(Difference::between(
+            let should_be_open = self.open_after_erp_shipments(line, erp);
+            if open_in_erp >= should_be_open {
+                continue;
+            }
+
+            shortfalls.push(Difference::between(
                 DifferenceKind::Shortfall,
-                Some(name(line)),
-                due,
-                erp.kept() + open,
+                Some(name_of(line)),
+                erp.kept() + should_be_open,
+                erp.kept() + open_in_erp,
             ));
-            lacking.push((*line, to_ship - open));
-            have_come_back &=
-                line.line_id.is_some() && to_ship - open <= erp.returned - recorded.returned;
+
+            let lacking = should_be_open - open_in_erp;
+            lacking_pieces.push((*line, lacking));
+
+            let unlisted_returns = erp.returned - self.goods_of(line).returned;
+            let has_come_back = line.line_id.is_some() && lacking <= unlisted_returns;
+            if !has_come_back {
+                have_all_come_back = false;
+            }
         }
-        // Returned pieces that no shipment lists are settled like any other return.
-        if have_come_back && self.refunds_cover(&lacking) {
-            Vec::new()
-        } else {
-            differences
+
+        // A piece can have left and come back without the ledger listing either. Like any other
+        // return, it is no difference once refunds cover its price.
+        if have_all_come_back && self.do_credits_cover_returns(&lacking_pieces) {
+            return Vec::new();
         }
+
+        shortfalls
     }
 
-    /// A customer may keep a refunded piece, but does not get one that has not left yet.
+    /// What is still to be shipped of a line, if pieces also count that the ERP has shipped and the
+    /// ledger's shipments do not list.
+    ///
+    /// The ledger's shipments never list a line without an id, nor more pieces than were ordered at
+    /// the time of the shipment.
+    fn open_after_erp_shipments(&self, line: &OrderLine, erp: &ErpGoods) -> Decimal {
+        // For a line with an id, the ERP's returned pieces are left out, because the ERP counts a
+        // piece twice if it was sent again. For any other line, the ledger knows of no returns.
+        let shipped_by_erp = if line.line_id.is_some() {
+            erp.kept()
+        } else {
+            erp.shipped
+        };
+
+        let mut goods = self.goods_of(line);
+        goods.shipped = goods.shipped.max(shipped_by_erp);
+        goods.open()
+    }
+
+    /// The lines of which the customer gets too much, including lines that the order does not have.
+    /// Only an ERP that reports its books is checked.
+    ///
+    /// One of eight mugs is refunded. If all eight have shipped, the customer may keep them. If the
+    /// ERP is still going to ship the eighth mug, that mug is an excess.
     fn excesses(&self, sale: &ErpSale<'_>) -> Vec<Difference> {
         if sale.books.is_none() {
             return Vec::new();
         }
-        let excess = |name: &str, most: Decimal, erp: &ErpGoods| {
-            (erp.in_the_end() > most).then(|| {
-                Difference::between(DifferenceKind::Excess, Some(name), most, erp.in_the_end())
-            })
-        };
-        let ordered = sale.lines.iter().filter_map(|(line, erp)| {
+
+        let mut excesses = Vec::new();
+        for (line, erp) in &sale.lines {
             let goods = self.goods_of(line);
-            excess(
-                name(line),
-                goods.due().max(erp.kept().min(goods.ordered)),
-                erp,
-            )
-        });
-        ordered
-            .chain(
-                sale.other_lines
-                    .iter()
-                    .filter_map(|(name, erp)| excess(name, Decimal::ZERO, erp)),
-            )
-            .collect()
+            let may_keep = erp.kept().min(goods.ordered);
+            let allowed = goods.due().max(may_keep);
+            excesses.extend(excess(name_of(line), allowed, erp));
+        }
+        for (name, erp) in &sale.other_lines {
+            excesses.extend(excess(name, Decimal::ZERO, erp));
+        }
+
+        excesses
     }
 
-    fn compare_net_sale(&self, sale: &ErpSale<'_>) -> Option<Difference> {
+    /// The difference between the order's net sale and the ERP's, if both are known and rounding
+    /// does not explain it.
+    fn difference_in_net_sale(&self, sale: &ErpSale<'_>) -> Option<Difference> {
         let books = sale.books.as_ref()?;
-        let ours = self.balance().net_sale()?;
-        // A shop lets staff reduce a refunded order below its refunds, and nothing of that is booked then.
-        let ours = if books.documents.is_empty() {
-            ours.max(Decimal::ZERO)
-        } else {
-            ours
-        };
-        let theirs = books.net_sale(sale.is_finished);
-        ((ours - theirs).abs() > books.tolerance(self.order.minor_digits()))
-            .then(|| Difference::between(DifferenceKind::NetSale, None, ours, theirs))
+        let in_erp = books.net_sale(sale.is_finished);
+        let mut in_shop = self.balance().net_sale()?;
+
+        // A shop lets staff reduce an order below its refunds, which makes the net sale negative.
+        // If the ERP has no documents, it has nothing to credit, and zero is the right figure.
+        if books.documents.is_empty() {
+            in_shop = in_shop.max(Decimal::ZERO);
+        }
+
+        let gap = (in_shop - in_erp).abs();
+        if gap <= books.tolerance(self.order.minor_digits()) {
+            return None;
+        }
+
+        let kind = DifferenceKind::NetSale;
+        Some(Difference::between(kind, None, in_shop, in_erp))
     }
 }
 
-fn compare_payment(payment: &ComparedPayment) -> Option<Difference> {
+/// The difference for a line of which the customer will have more than the `allowed` quantity.
+fn excess(name: &str, allowed: Decimal, erp: &ErpGoods) -> Option<Difference> {
+    let in_the_end = erp.kept_in_the_end();
+    if in_the_end <= allowed {
+        return None;
+    }
+
+    let kind = DifferenceKind::Excess;
+    Some(Difference::between(kind, Some(name), allowed, in_the_end))
+}
+
+/// The difference for a payment that has another amount in the ERP, or else another customer.
+fn difference_in_payment(payment: &ComparedPayment) -> Option<Difference> {
     let kind = if payment.shop != payment.erp {
         DifferenceKind::Payment
     } else if !payment.same_customer {
@@ -385,15 +466,13 @@ fn compare_payment(payment: &ComparedPayment) -> Option<Difference> {
     } else {
         return None;
     };
-    Some(Difference::between(
-        kind,
-        Some(&payment.name),
-        payment.shop,
-        payment.erp,
-    ))
+
+    let name = Some(payment.name.as_str());
+    Some(Difference::between(kind, name, payment.shop, payment.erp))
 }
 
-fn name(line: &OrderLine) -> &str {
+/// What an operator calls a line: its name, or else its SKU.
+fn name_of(line: &OrderLine) -> &str {
     line.name
         .as_deref()
         .or(line.sku.as_deref())

@@ -4,20 +4,20 @@ use rust_decimal::Decimal;
 
 use super::{Fulfilment, Ledger};
 use crate::order::Order;
-use crate::token_enum;
+use crate::{token_enum, tolerance};
 
 token_enum! {
     /// An order's balance in one word.
     pub enum PaymentStatus {
-        /// It has no payment.
+        /// The order has no payment.
         Unpaid = "unpaid",
-        /// Its total is zero.
+        /// The order's total is zero.
         NothingToPay = "nothing_to_pay",
-        /// Payments have never covered it.
+        /// The order has payments, but they have never covered it.
         PartlyPaid = "partly_paid",
-        /// Payments cover it.
+        /// Payments cover the order.
         Paid = "paid",
-        /// It was paid in full, and then raised.
+        /// The order was paid in full, and then raised.
         PaymentDue = "payment_due",
         /// The customer has to get money back.
         RefundDue = "refund_due",
@@ -41,37 +41,108 @@ impl PaymentStatus {
 }
 
 impl Ledger {
-    /// How far the order is paid.
+    /// How far the order is paid. An amount that is due, in either direction, comes before any
+    /// other status.
     #[must_use]
     pub fn payment_status(&self) -> PaymentStatus {
+        if self.refund_due().is_some() {
+            return PaymentStatus::RefundDue;
+        }
+        if self.payment_due().is_some() {
+            return PaymentStatus::PaymentDue;
+        }
+
         let balance = self.balance();
         let has_payment = !balance.paid.is_zero();
-        if self.refund_due().is_some() {
-            PaymentStatus::RefundDue
-        } else if self.payment_due().is_some() {
-            PaymentStatus::PaymentDue
-        } else if balance.is_fully_refunded() || (has_payment && balance.net_paid().is_zero()) {
-            PaymentStatus::Refunded
-        } else if !has_payment {
-            PaymentStatus::initial(&self.order)
-        } else if !balance.is_paid() && !self.was_paid_in_full {
-            PaymentStatus::PartlyPaid
-        } else if balance.credited().is_zero() {
+        let is_all_money_returned = has_payment && balance.net_paid().is_zero();
+        if balance.is_fully_refunded() || is_all_money_returned {
+            return PaymentStatus::Refunded;
+        }
+        if !has_payment {
+            return PaymentStatus::initial(&self.order);
+        }
+
+        // An order that was once paid in full has no payment due at this point. What it lacks is
+        // only rounding, or an operator has accepted it, so the order counts as paid.
+        let counts_as_paid = balance.is_paid() || self.was_paid_in_full;
+        if !counts_as_paid {
+            return PaymentStatus::PartlyPaid;
+        }
+
+        if balance.credited().is_zero() {
             PaymentStatus::Paid
         } else {
             PaymentStatus::PartlyRefunded
         }
     }
 
-    /// Above zero what we owe the customer, below zero what the customer owes us. An order of which
-    /// nothing is paid and nothing has shipped is no debt yet.
+    /// What the customer has to get back, or `None` if that is nothing or only rounding.
+    ///
+    /// An order is paid with 100. If it is reduced to 70, then 30 are due. If it is cancelled, all
+    /// 100 are due.
+    #[must_use]
+    pub fn refund_due(&self) -> Option<Decimal> {
+        let balance = self.balance();
+
+        // The customer never gets more back than was paid, even if the net sale is negative.
+        let due = balance.owed()?.min(balance.net_paid());
+        if due <= self.tolerance_of_debt() {
+            return None;
+        }
+
+        Some(due)
+    }
+
+    /// What the customer owes for an order that was paid in full, and then raised.
+    ///
+    /// An order is paid with 100 and raised to 130, so 30 are due. If an operator accepts that, the
+    /// result is `None`. If the order is then raised to 140, the whole 40 are due.
+    #[must_use]
+    pub fn payment_due(&self) -> Option<Decimal> {
+        if !self.was_paid_in_full {
+            return None;
+        }
+
+        let unpaid = -self.balance().owed()?;
+        let may_stay_unpaid = self.accepted_unpaid.unwrap_or(self.tolerance_of_debt());
+        if unpaid <= may_stay_unpaid {
+            return None;
+        }
+
+        Some(unpaid)
+    }
+
+    /// What the business owes the customer, or as a negative amount what the customer owes. Zero if
+    /// the difference is only rounding, or if the order has no total.
     #[must_use]
     pub fn debt(&self) -> Decimal {
-        let balance = self.balance();
-        let has_begun = !self.paid.is_zero() || self.fulfilment != Fulfilment::Open;
-        let unpaid = balance
-            .owed()
-            .filter(|owed| has_begun && -*owed > self.tolerance(&balance));
-        self.refund_due().or(unpaid).unwrap_or_default()
+        if let Some(refund_due) = self.refund_due() {
+            return refund_due;
+        }
+
+        // The customer is not in debt for an order of which nothing is paid and nothing has
+        // shipped.
+        if self.paid.is_zero() && self.fulfilment == Fulfilment::Open {
+            return Decimal::ZERO;
+        }
+
+        let unpaid = -self.balance().owed().unwrap_or_default();
+        if unpaid <= self.tolerance_of_debt() {
+            return Decimal::ZERO;
+        }
+
+        -unpaid
+    }
+
+    /// The largest debt, in either direction, that is only rounding.
+    ///
+    /// Such a debt needs a repayment: the shop rounds the refund of a piece and the total without
+    /// that piece separately. Without a repayment, every cent counts.
+    fn tolerance_of_debt(&self) -> Decimal {
+        if self.balance().repaid.is_zero() {
+            return Decimal::ZERO;
+        }
+
+        tolerance::refund_of_goods(self.order.minor_unit())
     }
 }

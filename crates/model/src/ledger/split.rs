@@ -1,28 +1,36 @@
-//! Divides each refund into a credit and a repayment. The balance says how much is repaid; this
-//! file says by which refund, and which of its quantities then no longer count.
+//! Splits each refund into a credit and a repayment.
+//!
+//! A customer pays 100. The shop reduces the order to 70, and refunds 40. Of that refund, 30 are a
+//! repayment, because the edit has already lowered the sale by 30. The other 10 are a credit, and
+//! get a credit note. The result is the same if the refund comes before the edit.
+//!
+//! The [balance](super::Balance) says how much is overpaid. This file decides which refund repays
+//! that amount, and which of the refund's pieces are then no longer credited.
+//!
+//! The examples use an order of eight mugs at 10 and one book at 20, which costs 100.
 
 use rust_decimal::Decimal;
 
 use super::Ledger;
 use crate::body::{List, Text, UnsignedDecimal};
-use crate::order::{MAX_LINES, Order};
+use crate::order::{MAX_LINES, Order, OrderLine};
 use crate::refund::{Refund, RefundedLine};
 use crate::shipment::ShippedLine;
 use crate::tolerance;
 
 crate::body! {
-    /// What a refund means for the sale. An edit of the order can change that later.
+    /// What a refund means for the sale. A later edit of the order can change the split.
     pub struct Split {
-        /// The part that returns an overpayment. The rest is a credit.
+        /// The part of the refund that returns an overpayment. The rest is a credit.
         repaid: UnsignedDecimal<15, 6>,
-        /// The part of the refund that moved no money.
+        /// The part of the refund that moved no money, because the customer had not paid it.
         waived: UnsignedDecimal<15, 6>,
-        /// The refund's lines, as far as they are credited.
+        /// The refund's lines, without the pieces and amounts that belong to the repayment.
         items: List<RefundedLine, 0, MAX_LINES>,
-        /// Those of their quantities that had come back.
+        /// The credited pieces that had come back before the refund.
         returns: List<ShippedLine, 0, MAX_LINES>,
-        /// The `lineId`s of which an unshipped piece was taken, although the refund could have
-        /// meant a shipped one.
+        /// The `lineId`s for which the service assigned the refund to an unshipped piece, although
+        /// the shop could have meant a shipped one.
         assumed_unshipped: List<Text<1, 64>, 0, MAX_LINES>,
     }
 }
@@ -30,142 +38,222 @@ crate::body! {
 /// A refund in a ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefundEntry {
-    /// Our id of the refund. One that an operator has booked by hand has none, and is never sent.
+    /// The service's id of the refund. A refund that was booked by hand has none, and is never
+    /// sent.
     pub id: Option<String>,
     /// The refund as it was reported.
     pub refund: Refund,
-    /// What it means for the sale.
+    /// What the refund means for the sale.
     pub split: Split,
 }
 
 impl RefundEntry {
-    /// The amount of its credit note.
+    /// The amount of the refund's credit note: the refund less its repayment.
     #[must_use]
     pub fn credited(&self) -> Decimal {
         self.refund.amount - self.split.repaid
     }
 
-    /// The refund as far as it gets a credit note; `None` if it only repays.
+    /// The refund with only the amount and the lines of its credit note. Returns `None` if the
+    /// whole refund is a repayment.
     #[must_use]
     pub fn credit(&self) -> Option<Refund> {
         let amount = self.credited();
-        (amount > Decimal::ZERO).then(|| Refund {
+        if amount <= Decimal::ZERO {
+            return None;
+        }
+
+        Some(Refund {
             amount,
             items: self.split.items.clone(),
             ..self.refund.clone()
         })
     }
 
-    /// The part of the credit that is not for a quantity of goods.
+    /// The part of the credit that names no pieces, such as goodwill. For a credit of 25 that names
+    /// two mugs at 10, this is 5.
     pub(super) fn credit_without_goods(&self, order: &Order) -> Decimal {
-        let goods = self.split.items.iter().filter(|item| !item.qty.is_zero());
-        let for_goods: Decimal = goods.map(|item| value(item, order)).sum();
-        (self.credited() - for_goods).max(Decimal::ZERO)
-    }
-
-    /// Turns up to `limit` of the credit into a repayment, and returns how much. The lines shrink
-    /// until the remaining credit covers them, those with quantities last.
-    fn repay(&mut self, limit: Decimal, order: &Order) -> Decimal {
-        let amount = limit.min(self.credited());
-        if amount <= Decimal::ZERO {
-            return Decimal::ZERO;
-        }
-        self.split.repaid += amount;
-        let credited = self.credited();
-        let items = &mut self.split.items;
-        let listed: Decimal = items.iter().map(|item| value(item, order)).sum();
-        let mut excess = (listed - credited).min(amount);
-        items.sort_by_key(|item| !item.qty.is_zero());
-        for item in items.iter_mut() {
-            let before = value(item, order);
-            let cut = excess.min(before);
-            if cut > Decimal::ZERO {
-                // A piece counts only if the credit covers all of it, give or take the shop's rounding.
-                let covered =
-                    (before - cut + tolerance::whole_pieces(order.minor_unit())).min(before);
-                let qty =
-                    (covered / before * item.qty).trunc_with_scale(item.qty.normalize().scale());
-                item.qty = if cut == before { Decimal::ZERO } else { qty };
-                item.amount = Some(before - cut);
-                excess -= cut;
-            }
-        }
-        items.retain(|item| !credited.is_zero() && !is_empty(item));
-        amount
-    }
-
-    /// How many of its credited pieces of a line this amount pays for.
-    fn pieces_for(&self, amount: Decimal, line_id: &str, order: &Order) -> Decimal {
-        let Some(item) = self
+        let credit_for_goods: Decimal = self
             .split
             .items
             .iter()
-            .find(|item| item.line_id == line_id && !item.qty.is_zero())
-        else {
-            return Decimal::ZERO;
-        };
-        let whole = value(item, order);
-        if amount >= whole {
-            item.qty
-        } else {
-            (amount / whole * item.qty).trunc_with_scale(item.qty.normalize().scale())
-        }
+            .filter(|item| names_pieces(item))
+            .map(|item| refunded_value(item, order))
+            .sum();
+
+        (self.credited() - credit_for_goods).max(Decimal::ZERO)
     }
 
-    /// Removes up to `qty` of a line from the credit. Returns that quantity and its value.
-    fn remove_goods(&mut self, line_id: &str, qty: Decimal, order: &Order) -> (Decimal, Decimal) {
-        let names_goods = |item: &&mut RefundedLine| item.line_id == line_id && !item.qty.is_zero();
-        let Some(item) = self
-            .split
-            .items
-            .iter_mut()
-            .find(names_goods)
-            .filter(|_| qty > Decimal::ZERO)
-        else {
-            return (Decimal::ZERO, Decimal::ZERO);
+    /// Turns up to `limit` of the credit into a repayment. Returns the amount that was turned.
+    fn turn_credit_into_repayment(&mut self, limit: Decimal, order: &Order) -> Decimal {
+        let repayment = limit.min(self.credited());
+        if repayment <= Decimal::ZERO {
+            return Decimal::ZERO;
+        }
+
+        self.split.repaid += repayment;
+        self.shrink_lines_to_credit(repayment, order);
+
+        repayment
+    }
+
+    /// Shrinks the refund's lines after `repayment` was taken from its credit, so that the
+    /// remaining credit covers them.
+    ///
+    /// A refund of 25 names two mugs at 10, and 15 of it have become a repayment. The remaining
+    /// credit of 10 covers one mug, so the line shrinks to one mug.
+    fn shrink_lines_to_credit(&mut self, repayment: Decimal, order: &Order) {
+        let credit = self.credited();
+        let items = &mut self.split.items;
+        if credit.is_zero() {
+            items.clear();
+            return;
+        }
+
+        // A shop may list lines that are worth more than the refund. That surplus stays, because
+        // the lines shrink by no more than the repayment.
+        let value_of_lines: Decimal = items.iter().map(|item| refunded_value(item, order)).sum();
+        let mut left_to_cut = (value_of_lines - credit).min(repayment);
+
+        // Lines with pieces shrink last, because credited pieces also decide what is shipped.
+        items.sort_by_key(names_pieces);
+        for item in items.iter_mut() {
+            let cut = left_to_cut.min(refunded_value(item, order));
+            if cut > Decimal::ZERO {
+                lower_value(item, cut, order);
+                left_to_cut -= cut;
+            }
+        }
+
+        items.retain(|item| !is_empty(item));
+    }
+
+    /// How many of this refund's credited pieces of a line `amount` pays for. If the refund credits
+    /// three mugs at 10, an amount of 25 pays for two.
+    fn pieces_paid_by(&self, amount: Decimal, line_id: &str, order: &Order) -> Decimal {
+        let mut items = self.split.items.iter();
+        let Some(item) = items.find(|item| item.line_id == line_id && names_pieces(item)) else {
+            return Decimal::ZERO;
         };
-        let removed = qty.min(item.qty);
-        let whole = value(item, order);
-        let part = (removed / item.qty * whole).round_dp(order.minor_digits());
-        item.qty -= removed;
-        item.amount = Some(whole - part);
+
+        let value = refunded_value(item, order);
+        if amount >= value {
+            return item.qty;
+        }
+
+        whole_pieces(amount / value, item.qty)
+    }
+
+    /// Removes up to `max_qty` pieces of a line from the refund's credited lines, and returns what
+    /// was removed. The amount of the credit stays as it is.
+    fn remove_pieces(&mut self, line_id: &str, max_qty: Decimal, order: &Order) -> RemovedPieces {
+        if max_qty <= Decimal::ZERO {
+            return RemovedPieces::default();
+        }
+        let mut items = self.split.items.iter_mut();
+        let Some(item) = items.find(|item| item.line_id == line_id && names_pieces(item)) else {
+            return RemovedPieces::default();
+        };
+
+        let value_of_line = refunded_value(item, order);
+        let qty = max_qty.min(item.qty);
+        let value = (qty / item.qty * value_of_line).round_dp(order.minor_digits());
+
+        item.qty -= qty;
+        item.amount = Some(value_of_line - value);
         self.split.items.retain(|item| !is_empty(item));
-        (removed, part)
+
+        RemovedPieces { qty, value }
     }
 }
 
+/// Pieces that a refund no longer credits.
+#[derive(Default)]
+struct RemovedPieces {
+    qty: Decimal,
+    /// What was refunded for these pieces.
+    value: Decimal,
+}
+
+/// Whether a refunded line has a quantity. A line without one only lowers the price.
+fn names_pieces(item: &RefundedLine) -> bool {
+    !item.qty.is_zero()
+}
+
+/// Whether a refunded line has neither a quantity nor an amount.
 fn is_empty(item: &RefundedLine) -> bool {
     item.qty.is_zero() && item.amount.unwrap_or_default().is_zero()
 }
 
-/// What is refunded for a line: the stated amount, or else the price of its quantity.
-fn value(item: &RefundedLine, order: &Order) -> Decimal {
-    item.amount
-        .or_else(|| order.price_of(order.line(&item.line_id)?, item.qty))
+/// What is refunded for a line: the amount that the shop states, or else the price of the refunded
+/// quantity. Zero if neither is known.
+fn refunded_value(item: &RefundedLine, order: &Order) -> Decimal {
+    if let Some(amount) = item.amount {
+        return amount;
+    }
+
+    order
+        .line(&item.line_id)
+        .and_then(|line| order.price_of(line, item.qty))
         .unwrap_or_default()
 }
 
+/// Lowers the value of a refunded line by `cut`, and keeps only the pieces that the rest pays for
+/// in full. Three mugs for 30, cut by 5, become two mugs for 25.
+fn lower_value(item: &mut RefundedLine, cut: Decimal, order: &Order) {
+    let old_value = refunded_value(item, order);
+    let new_value = old_value - cut;
+
+    item.amount = Some(new_value);
+    if new_value.is_zero() {
+        item.qty = Decimal::ZERO;
+        return;
+    }
+
+    // A piece still counts if only the shop's rounding is missing from its price.
+    let rounding = tolerance::whole_pieces(order.minor_unit());
+    let covered_value = (new_value + rounding).min(old_value);
+    item.qty = whole_pieces(covered_value / old_value, item.qty);
+}
+
+/// A share of a quantity, rounded down to as many decimals as the quantity has. Half of 3 mugs is
+/// 1 mug, and half of 2.5 kg is 1.2 kg.
+fn whole_pieces(share: Decimal, qty: Decimal) -> Decimal {
+    let decimals = qty.normalize().scale();
+    (share * qty).trunc_with_scale(decimals)
+}
+
 impl Ledger {
-    /// Splits a further refund. Goods of a line that no edit has lowered are not what was overpaid, so
-    /// they stay a credit, as they would if the refund had come before the edit.
+    /// Splits a new refund into a repayment and a credit, without adding the refund to the ledger.
+    ///
+    /// A refund repays any overpayment first. But pieces of a line that no edit has lowered always
+    /// stay a credit, because they are not what was overpaid. For example, the shop removes the
+    /// book from the paid order, so 20 are overpaid. A refund of 20 that names the book, or
+    /// nothing, is a repayment. A refund of 20 that names two mugs is a credit, and 20 remain
+    /// overpaid.
     pub(super) fn split_refund(&self, id: Option<String>, refund: Refund) -> RefundEntry {
         let before = self.balance();
         let after = before.with_refund(refund.amount);
-        // Version 0.2 did not record which lines it lowered.
-        let is_lowered = |item: &RefundedLine| {
-            self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id)
-        };
+        let possible_repayment = after.repaid - before.repaid;
+
+        // A line that an edit has removed cannot be credited. A line that the order has never had
+        // stays, because it may come with an edit that is still to be applied.
         let mut items = refund.items.clone();
-        // A line that the order has never had may come with an edit that is still to be applied.
-        items.retain(|item| {
-            self.order.line(&item.line_id).is_some() || !self.lowered_lines.contains(&item.line_id)
-        });
-        items.sort_by_key(|item| after.repaid > before.repaid && !is_lowered(item));
-        let other_goods = items
+        items.retain(|item| !self.was_line_removed(&item.line_id));
+
+        // The repayment is cut from the first lines, so the lowered lines move to the front.
+        if possible_repayment > Decimal::ZERO {
+            items.sort_by_key(|item| !self.may_line_be_overpaid(&item.line_id));
+        }
+
+        let must_stay_credit: Decimal = items
             .iter()
-            .filter(|item| !item.qty.is_zero() && !is_lowered(item));
-        let for_other_goods: Decimal = other_goods.map(|item| value(item, &self.order)).sum();
-        let repaid = (after.repaid - before.repaid).min(refund.amount - for_other_goods);
+            .filter(|item| names_pieces(item) && !self.may_line_be_overpaid(&item.line_id))
+            .map(|item| refunded_value(item, &self.order))
+            .sum();
+        let repayment = possible_repayment.min(refund.amount - must_stay_credit);
+
+        // The refund starts as a pure credit, and then gives the repayment up.
         let split = Split {
             repaid: Decimal::ZERO,
             waived: after.waived - before.waived,
@@ -174,91 +262,180 @@ impl Ledger {
             assumed_unshipped: Vec::new(),
         };
         let mut entry = RefundEntry { id, refund, split };
-        entry.repay(repaid, &self.order);
+        entry.turn_credit_into_repayment(repayment, &self.order);
+
         entry
     }
 
-    /// After an edit: goods that were refunded, and are now also struck from the order, count once.
-    pub(super) fn repay_struck_goods(&mut self, previous: &Order) {
-        let mut overpaid = self.balance().overpaid();
-        let rounding = tolerance::whole_pieces(previous.minor_unit());
-        // Before the payment they do not, because the shop then charges the total less all refunds.
-        for line in previous.items.iter().filter(|_| !self.paid.is_zero()) {
-            let Some(line_id) = &line.line_id else {
+    /// Whether an edit after the payment has removed this line from the order.
+    fn was_line_removed(&self, line_id: &str) -> bool {
+        self.lowered_lines.contains(line_id) && self.order.line(line_id).is_none()
+    }
+
+    /// Whether an overpayment can stem from this line, because an edit has lowered the line.
+    ///
+    /// Version 0.2 did not record which lines an edit lowered. So if none is recorded, any line can
+    /// be the cause.
+    fn may_line_be_overpaid(&self, line_id: &str) -> bool {
+        self.lowered_lines.is_empty() || self.lowered_lines.contains(line_id)
+    }
+
+    /// Adjusts the refunds after an edit, so that goods which were first refunded and are now also
+    /// removed from the order lower the sale only once. `previous` is the order before the edit.
+    ///
+    /// The customer pays 100, and the shop refunds two mugs, which is a credit of 20. Then the shop
+    /// reduces the order by one mug. That mug is one of the refunded two, so 10 of the credit
+    /// become a repayment, and one mug stays credited.
+    pub(super) fn adjust_refunds_to_edit(&mut self, previous: &Order) {
+        // Before the payment, the edit and the refund both count, because the shop then charges the
+        // new total less all refunds.
+        if !self.paid.is_zero() {
+            self.record_lowered_lines(previous);
+
+            let mut overpaid = self.balance().overpaid();
+            for old_line in &previous.items {
+                overpaid = self.repay_removed_pieces(old_line, previous, overpaid);
+            }
+        }
+
+        // A credit can only name lines that the order still has.
+        for entry in &mut self.refunds {
+            let items = &mut entry.split.items;
+            items.retain(|item| self.order.line(&item.line_id).is_some());
+        }
+    }
+
+    /// Remembers the lines of the `previous` order that an edit has removed, reduced or made
+    /// cheaper.
+    fn record_lowered_lines(&mut self, previous: &Order) {
+        for old_line in &previous.items {
+            let Some(line_id) = &old_line.line_id else {
                 continue;
             };
-            let now = self.order.line(line_id);
-            let mut struck = line.qty - now.map_or(Decimal::ZERO, |line| line.qty);
-            if struck > Decimal::ZERO || now.is_some_and(|now| now.total < line.total) {
+
+            let new_line = self.order.line(line_id);
+            let new_qty = new_line.map_or(Decimal::ZERO, |line| line.qty);
+            let is_reduced = new_qty < old_line.qty;
+            let is_cheaper = new_line.is_some_and(|line| line.total < old_line.total);
+
+            if is_reduced || is_cheaper {
                 self.lowered_lines.insert(line_id.clone());
             }
-            let mut excess = self.goods_of(line).credited - (line.qty - struck);
-            for entry in self.refunds.iter_mut().rev() {
-                // Pieces that the line no longer has were struck for certain, even if other goods
-                // replace them. Otherwise the edit may only take an earlier raise back.
-                let repaid = entry.pieces_for(overpaid + rounding, line_id, previous);
-                let most = struck.min(excess.max(repaid));
-                let (qty, amount) = entry.remove_goods(line_id, most, previous);
-                struck -= qty;
-                excess -= qty;
-                let amount = if amount > overpaid + rounding {
-                    amount
-                } else {
-                    amount.min(overpaid)
-                };
-                overpaid = (overpaid - entry.repay(amount, previous)).max(Decimal::ZERO);
-            }
-        }
-        for entry in &mut self.refunds {
-            entry
-                .split
-                .items
-                .retain(|item| self.order.line(&item.line_id).is_some());
         }
     }
 
-    /// Turns credits without goods into repayments while the order is overpaid. A credit of exactly
-    /// that amount goes first, then the newest, whose credit note is most likely still a draft.
-    pub(super) fn repay_overpayment(&mut self) {
+    /// Turns the credit for pieces that an edit has removed from one line into a repayment, newest
+    /// refund first. `old_line` is the line in the `previous` order, and `overpaid` is what the
+    /// edit has left overpaid. Returns what is still overpaid afterwards.
+    ///
+    /// A removed piece counts as one of the refunded pieces in two cases:
+    ///
+    /// - The overpayment covers the piece. One of eight mugs is refunded, and the edit leaves
+    ///   seven, so 10 are overpaid. If an edit only takes an unpaid ninth mug back, nothing is
+    ///   overpaid, and the refunded mug stays a credit.
+    /// - The line now has fewer pieces than are credited. The book is refunded, and the edit swaps
+    ///   it for two more mugs. Nothing is overpaid, but the removed book must be the refunded one.
+    fn repay_removed_pieces(
+        &mut self,
+        old_line: &OrderLine,
+        previous: &Order,
+        mut overpaid: Decimal,
+    ) -> Decimal {
+        let Some(line_id) = &old_line.line_id else {
+            return overpaid;
+        };
+        let new_line = self.order.line(line_id);
+        let new_qty = new_line.map_or(Decimal::ZERO, |line| line.qty);
+        if new_qty >= old_line.qty {
+            return overpaid;
+        }
+
+        let rounding = tolerance::whole_pieces(previous.minor_unit());
+        let mut removed_by_edit = old_line.qty - new_qty;
+        let mut credited_beyond_line = self.goods_of(old_line).credited - new_qty;
+
+        for entry in self.refunds.iter_mut().rev() {
+            let covered_by_overpayment =
+                entry.pieces_paid_by(overpaid + rounding, line_id, previous);
+            let max_qty = removed_by_edit.min(credited_beyond_line.max(covered_by_overpayment));
+
+            let pieces = entry.remove_pieces(line_id, max_qty, previous);
+            removed_by_edit -= pieces.qty;
+            credited_beyond_line -= pieces.qty;
+
+            // Pieces that were swapped for other goods are repaid in full, and the customer then
+            // owes the price of those goods. Mere rounding must not leave such a debt.
+            let were_swapped = pieces.value > overpaid + rounding;
+            let repayment = if were_swapped {
+                pieces.value
+            } else {
+                pieces.value.min(overpaid)
+            };
+
+            let repaid = entry.turn_credit_into_repayment(repayment, previous);
+            overpaid = (overpaid - repaid).max(Decimal::ZERO);
+        }
+
+        overpaid
+    }
+
+    /// Turns credits that name no pieces into repayments, until the order is no longer overpaid or
+    /// no such credit is left.
+    ///
+    /// The customer pays 100 and gets a refund of 30, which is a credit. Then the shop reduces the
+    /// order to 70. The refund was evidently meant for that edit, so it becomes a repayment.
+    pub(super) fn repay_overpayment_from_credits(&mut self) {
         let mut overpaid = self.balance().overpaid();
+
+        // A credit of exactly the overpaid amount goes first. The others follow from the newest to
+        // the oldest, because a new credit note is most likely still a draft.
         let mut entries: Vec<&mut RefundEntry> = self.refunds.iter_mut().rev().collect();
         entries.sort_by_key(|entry| entry.credited() != overpaid);
+
         for entry in entries {
-            overpaid -= entry.repay(
-                entry.credit_without_goods(&self.order).min(overpaid),
-                &self.order,
-            );
+            let repayment = entry.credit_without_goods(&self.order).min(overpaid);
+            overpaid -= entry.turn_credit_into_repayment(repayment, &self.order);
         }
     }
 
-    /// Adds refunds that have no stored split: those from before version 0.3, and those booked by
-    /// hand. When they were made is not known, so what the payments lack of the total counts as
-    /// refunded before them, if the refunds come to that much.
+    /// Splits and adds refunds that have no stored split: those that a version before 0.3 recorded,
+    /// and those that were booked by hand. `refunds` has each one with its id, oldest first.
+    ///
+    /// Nothing says whether these refunds came before the payment, so the figures decide. An order
+    /// of 100 has a payment of 90 and a refund of 10. The refund explains the missing 10, so it
+    /// counts as waived: it came first, and moved no money.
     pub fn add_refunds_without_split(&mut self, refunds: Vec<(Option<String>, Refund)>) {
-        let overpaid = self.balance().overpaid();
-        let sum: Decimal = refunds.iter().map(|(_, refund)| refund.amount).sum();
-        let explain_the_rest = !self.was_paid_in_full && self.balance().payable() <= Some(sum);
-        let mut refunds: Vec<_> = refunds.into_iter().enumerate().collect();
-        refunds.sort_by_key(|(_, (_, refund))| {
-            (
-                refund.amount != overpaid,
-                refund.items.iter().any(|item| !item.qty.is_zero()),
-            )
+        let balance = self.balance();
+        let overpaid = balance.overpaid();
+
+        // If the order was once paid in full, the unpaid rest stems from a later edit instead.
+        let refunded: Decimal = refunds.iter().map(|(_, refund)| refund.amount).sum();
+        let refunds_explain_unpaid_rest =
+            !self.was_paid_in_full && balance.payable().is_some_and(|unpaid| unpaid <= refunded);
+
+        // The refund that is split first repays the overpayment. The likeliest repayment is a
+        // refund of exactly that amount, and after that a refund that names no pieces.
+        let mut by_likelihood: Vec<_> = refunds.into_iter().enumerate().collect();
+        by_likelihood.sort_by_key(|(_, (_, refund))| {
+            let has_other_amount = refund.amount != overpaid;
+            let has_pieces = refund.items.iter().any(names_pieces);
+            (has_other_amount, has_pieces)
         });
-        let first = self.refunds.len();
-        let mut places = Vec::new();
-        for (place, (id, refund)) in refunds {
-            let balance = self.balance();
+
+        let existing_refunds = self.refunds.len();
+        let mut added_positions = Vec::new();
+        for (position, (id, refund)) in by_likelihood {
             let mut entry = self.split_refund(id, refund);
-            let unpaid = balance
-                .payable()
-                .filter(|_| explain_the_rest)
-                .unwrap_or_default();
-            entry.split.waived = entry.split.waived.max(unpaid.min(entry.credited()));
-            // The likeliest repayment is split first, but the entries stay oldest first.
-            let earlier = places.iter().filter(|other| **other < place).count();
-            self.refunds.insert(first + earlier, entry);
-            places.push(place);
+            if refunds_explain_unpaid_rest {
+                let unpaid = self.balance().payable().unwrap_or_default();
+                entry.split.waived = entry.split.waived.max(unpaid.min(entry.credited()));
+            }
+
+            // The ledger keeps its refunds oldest first, in whichever order they were split.
+            let older_refunds = added_positions.iter().filter(|added| **added < position);
+            let index = existing_refunds + older_refunds.count();
+            self.refunds.insert(index, entry);
+            added_positions.push(position);
         }
     }
 }

@@ -165,7 +165,7 @@ fn limits_follow_the_balance() {
 
 #[test]
 fn one_function_says_whether_an_order_may_ship() {
-    for (steps, stop, is_called_off) in [
+    for (steps, stop, should_cancel) in [
         ("pay 30, edit 9 1", None, false),
         ("pay 100, edit 9 1", Some(Stop::Underpaid), false),
         ("pay 100, edit 9 1, pay 10", None, false),
@@ -187,22 +187,22 @@ fn one_function_says_whether_an_order_may_ship() {
                 ledger.stop(),
                 ledger.should_cancel_as_refunded(Decimal::ZERO)
             ),
-            (stop, is_called_off),
+            (stop, should_cancel),
             "{steps}"
         );
     }
 }
 
 #[test]
-fn a_refund_or_an_edit_settles_a_return() {
-    for (step, is_settled) in [
+fn a_return_is_outstanding_until_a_refund_or_an_edit_covers_it() {
+    for (step, is_covered) in [
         ("refund 5", false),
         ("refund 10", true),
         ("refund 10 mug 1", true),
         ("edit 7 1", true),
     ] {
         let ledger = play(&format!("pay 100, ship 8, return 1, {step}")).unwrap();
-        assert_eq!(!ledger.has_outstanding_return(), is_settled, "{step}");
+        assert_eq!(!ledger.has_outstanding_return(), is_covered, "{step}");
     }
 }
 
@@ -257,6 +257,20 @@ fn refunds_without_a_stored_split_get_the_same_one() {
         );
         assert_eq!(old.balance(), ledger.balance(), "{steps}");
     }
+}
+
+#[test]
+fn a_payment_booked_by_hand_counts_beyond_the_total_only_after_an_edit() {
+    let mut ledger = play("edit 8 1").unwrap();
+    ledger.add_booked_by_hand([BookedByHand::Payment {
+        amount: 130.into(),
+        paid_at: None,
+    }]);
+    assert_eq!((ledger.paid(), ledger.refund_due()), (100.into(), None));
+
+    let raise = LedgerEvent::Amended(Box::new(order(11, 1)));
+    let raised = ledger.apply(&raise).unwrap();
+    assert_eq!((raised.paid(), raised.payment_due()), (130.into(), None));
 }
 
 #[test]
@@ -389,7 +403,7 @@ fn the_invoice_that_is_to_follow_a_credit_note_is_rounded_too() {
 }
 
 #[test]
-fn deleting_a_cancelled_sale_does_not_settle_its_invoice() {
+fn deleting_a_cancelled_sale_does_not_hide_its_invoice() {
     let ledger = play("cancel").unwrap();
     assert_eq!(gaps(&ledger.compare_without_sale(None)), "");
     let books = parse(

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Address, Attribute, LineKind, Order, OrderLine};
 use crate::money::{Currency, exact};
 
-/// What a [`OrderChange`] is about.
+/// What an [`OrderChange`] is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangedField {
