@@ -47,6 +47,8 @@ text_enum! {
         ChangeConflict = "change_conflict",
         /// The shop reverted a change that an operator had made in the ERP.
         ChangeReverted = "change_reverted",
+        /// The ERP did not apply a change of the order.
+        ChangeRejected = "change_rejected",
         /// The shop deleted an order that is still being delivered.
         OrderDeleted = "order_deleted",
         /// The shop reopened an order that is cancelled here.
@@ -83,26 +85,24 @@ text_enum! {
         RefundMissing = "refund_missing",
         /// The shop deleted a refund that was sent.
         RefundDeleted = "refund_deleted",
-        /// The ERP did not apply a change of the order.
-        ChangeRejected = "change_rejected",
         /// The customer has paid for something that is not delivered.
         PaidNotRefunded = "paid_not_refunded",
         /// The order was raised after its payment, and the rest is unpaid.
         PaymentDue = "payment_due",
         /// The order is not cancelled, and may not ship.
         GoodsStopped = "goods_stopped",
-        /// Goods are neither shipped, nor on an open delivery, nor refunded.
-        ShortDelivery = "short_delivery",
         /// The ERP has received a return.
         GoodsReturned = "goods_returned",
-        /// The sale is cancelled in the ERP, and goods have left.
-        CancelledAfterShipping = "cancelled_after_shipping",
-        /// The sale of a cancelled order is active in the ERP.
-        ReopenedInErp = "reopened_in_erp",
         /// The ERP has no sale for an order that it had confirmed.
         SaleMissing = "sale_missing",
+        /// The sale of a cancelled order is active in the ERP.
+        ReopenedInErp = "reopened_in_erp",
+        /// The sale is cancelled in the ERP, and goods have left.
+        CancelledAfterShipping = "cancelled_after_shipping",
         /// The ERP ships an order that has to wait, or holds back one that may ship.
         DeliveryDiffers = "delivery_differs",
+        /// Goods are neither shipped, nor on an open delivery, nor refunded.
+        ShortDelivery = "short_delivery",
         /// The ERP ships goods that the order does not have.
         ExcessDelivery = "excess_delivery",
         /// The ERP's invoices less its credit notes are not the order's net sale.
@@ -117,147 +117,6 @@ text_enum! {
         StockUnknown = "stock_unknown",
         /// The shop did not change the stock of some products.
         StockRejected = "stock_rejected",
-    }
-}
-
-impl IssueCode {
-    /// Issues about refunds. The customer has the money and only the books wait, so they raise a
-    /// warning instead of an alert.
-    pub const REFUNDS: &[IssueCode] = &[
-        IssueCode::RefundAwaitingDetails,
-        IssueCode::RefundNotSent,
-        IssueCode::RefundsUnreadable,
-        IssueCode::RefundsHidden,
-        IssueCode::RefundMissing,
-        IssueCode::RefundDeleted,
-    ];
-
-    /// Issues about a refund that the customer has got, and that the ledger counts only once they are closed.
-    pub const UNRECORDED_REFUNDS: &[IssueCode] =
-        &[IssueCode::RefundAwaitingDetails, IssueCode::RefundNotSent];
-
-    /// Issues that a response of the shop's API can end. Each poll fetches such orders again.
-    pub const AWAITING_SHOP: &[IssueCode] = &[
-        IssueCode::StaleSnapshot,
-        IssueCode::OrderIncomplete,
-        IssueCode::PurchaseDateUnknown,
-        IssueCode::PaymentAwaitingRefund,
-        IssueCode::RefundAwaitingDetails,
-        IssueCode::RefundMissing,
-    ];
-
-    /// Issues of an order that may have taken goods in the shop which the ERP does not know of.
-    pub const NOT_IN_ERP: &[IssueCode] = &[
-        IssueCode::StaleSnapshot,
-        IssueCode::OrderIdReused,
-        IssueCode::OrderUnreadable,
-        IssueCode::ImportRejected,
-        IssueCode::UnknownStatus,
-        IssueCode::PurchaseDateUnknown,
-        IssueCode::PurchaseBackdated,
-        IssueCode::ImportUnconfirmed,
-        IssueCode::OrderChanged,
-        IssueCode::ChangeConflict,
-        IssueCode::ChangeReverted,
-        IssueCode::ChangeRejected,
-        IssueCode::OrderReopened,
-        IssueCode::ReopenWaiting,
-    ];
-
-    /// Issues that the comparison with the ERP raises and ends.
-    pub const COMPARED: &[IssueCode] = &[
-        IssueCode::SaleMissing,
-        IssueCode::ReopenedInErp,
-        IssueCode::CancelledAfterShipping,
-        IssueCode::DeliveryDiffers,
-        IssueCode::ShortDelivery,
-        IssueCode::ExcessDelivery,
-        IssueCode::NetSaleDiffers,
-        IssueCode::PaymentDiffers,
-    ];
-
-    /// Whether the issue follows from figures: those of the ledger, or those of the ERP.
-    #[must_use]
-    pub fn follows_figures(self) -> bool {
-        use IssueCode as C;
-        matches!(
-            self,
-            C::PaidNotRefunded
-                | C::PaymentDue
-                | C::GoodsStopped
-                | C::GoodsReturned
-                | C::InvoicingIncomplete
-        ) || IssueCode::COMPARED.contains(&self)
-    }
-
-    /// Whether closing the issue accepts a difference between the shop and the ERP.
-    #[must_use]
-    pub fn is_difference(self) -> bool {
-        self == IssueCode::GoodsReturned || IssueCode::COMPARED.contains(&self)
-    }
-
-    /// Whether the inbox raises and ends the issue. The others do not depend on a shop's snapshot.
-    #[must_use]
-    pub fn is_of_inbox(self) -> bool {
-        use IssueCode as C;
-        !self.follows_figures()
-            && !matches!(
-                self,
-                C::ParcelNotRecorded | C::ChangeRejected | C::StockUnknown | C::StockRejected
-            )
-    }
-
-    /// Whether [`Params::detail`] is an error message, which is not written for a clerk.
-    fn quotes_error(self) -> bool {
-        use IssueCode as C;
-        matches!(
-            self,
-            C::EventUnreadable
-                | C::OrderUnreadable
-                | C::ImportRejected
-                | C::ChangeRejected
-                | C::ParcelNotRecorded
-        ) || IssueCode::AWAITING_SHOP.contains(&self)
-    }
-
-    /// Whether the event is still pending, and is retried.
-    #[must_use]
-    pub fn is_failure(self) -> bool {
-        matches!(self, IssueCode::InternalError | IssueCode::ShopKeyRevoked)
-    }
-
-    /// Whether an operator can resolve the issue by importing the order as it is.
-    #[must_use]
-    pub fn allows_import(self) -> bool {
-        use IssueCode::{
-            ImportUnconfirmed, PurchaseBackdated, PurchaseDateUnknown, StaleSnapshot, UnknownStatus,
-        };
-        matches!(
-            self,
-            UnknownStatus
-                | PurchaseDateUnknown
-                | PurchaseBackdated
-                | StaleSnapshot
-                | ImportUnconfirmed
-        )
-    }
-
-    /// Whether a closed issue is kept for ever, because it prevents a command: the operator has
-    /// booked the money by hand, or the id belongs to another order. An accepted difference is kept
-    /// for as long as it exists.
-    #[must_use]
-    pub fn is_permanent(self) -> bool {
-        self.follows_figures()
-            || matches!(
-                self,
-                IssueCode::OrderIdReused
-                    | IssueCode::PaymentMismatch
-                    | IssueCode::PaymentNotSent
-                    | IssueCode::RefundAwaitingDetails
-                    | IssueCode::RefundNotSent
-                    | IssueCode::RefundsUnreadable
-                    | IssueCode::RefundDeleted
-            )
     }
 }
 

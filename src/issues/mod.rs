@@ -7,6 +7,7 @@
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 
+mod class;
 mod code;
 pub mod dead_letters;
 pub mod health;
@@ -108,5 +109,5 @@ pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbEr
 /// How many issues are only about refunds. The customer has the money, so they are less urgent.
 pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     Ok(dead_letters::count_refunds(db, tenant_id)?
-        + stored::count_only(db, tenant_id, IssueCode::REFUNDS)?)
+        + stored::count_only(db, tenant_id, IssueCode::is_about_refund)?)
 }

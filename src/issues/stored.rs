@@ -598,7 +598,7 @@ fn entries(db: &mut Db, tenant_id: &TenantId, newest: &[Row]) -> Result<Vec<Shop
         .filter(issues::external_order_id.eq_any(&ids))
         .select(Row::as_select()))
         .load(conn))?;
-    open.sort_by_key(|row| (IssueCode::REFUNDS.contains(&row.code), row.created_at));
+    open.sort_by_key(|row| (row.code.is_about_refund(), row.created_at));
     let mut order_ids: Vec<((String, Option<String>), OrderId)> = on_db!(&mut *db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq_any(&channels))
@@ -658,7 +658,11 @@ pub fn oldest(db: &mut Db, tenant_id: &TenantId, limit: i64) -> Result<Vec<Times
 }
 
 /// How many entries of a tenant have only issues with these codes.
-pub fn count_only(db: &mut Db, tenant_id: &TenantId, codes: &[IssueCode]) -> Result<i64, DbError> {
+pub fn count_only(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    is_counted: fn(IssueCode) -> bool,
+) -> Result<i64, DbError> {
     let open: Vec<((String, Option<String>), IssueCode)> = on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
@@ -666,7 +670,7 @@ pub fn count_only(db: &mut Db, tenant_id: &TenantId, codes: &[IssueCode]) -> Res
         .load(conn))?;
     let mut has_no_other = HashMap::new();
     for (order, code) in open {
-        *has_no_other.entry(order).or_insert(true) &= codes.contains(&code);
+        *has_no_other.entry(order).or_insert(true) &= is_counted(code);
     }
     Ok(has_no_other.into_values().map(i64::from).sum())
 }

@@ -262,9 +262,9 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     {
         return Some(open.clone());
     }
-    let unrecorded = IssueCode::UNRECORDED_REFUNDS
-        .iter()
-        .flat_map(|code| issues.open(*code));
+    let unrecorded = IssueCode::matching(IssueCode::is_unrecorded_refund)
+        .into_iter()
+        .flat_map(|code| issues.open(code));
     let returned: Decimal = unrecorded
         .filter_map(|issue| exact(issue.params.amount.as_ref()?))
         .sum();

@@ -16,25 +16,6 @@ use crate::store::order_check::Verdict;
 /// Begins the subject of a difference. Version 0.2 had no figures in it.
 const FIGURES: &str = "gap:";
 
-/// Issues that say why the figures are not right yet. One cause is one issue, so a difference is
-/// raised only if it outlasts them.
-pub(crate) const CAUSES: &[IssueCode] = &[
-    IssueCode::OrderChanged,
-    IssueCode::ChangeConflict,
-    IssueCode::ChangeReverted,
-    IssueCode::ChangeRejected,
-    IssueCode::CancelRejected,
-    IssueCode::RefundedButShipped,
-    IssueCode::PaymentMismatch,
-    IssueCode::PaymentNotSent,
-    IssueCode::RefundAwaitingDetails,
-    IssueCode::RefundNotSent,
-    IssueCode::RefundsUnreadable,
-    IssueCode::RefundsHidden,
-    IssueCode::RefundDeleted,
-    IssueCode::CancelledAfterShipping,
-];
-
 /// Whether an open issue can be the reason for a difference with this code. Goods that are about to
 /// leave are explained only by a rejected stop or release, and the state of the sale by nothing.
 fn explains(cause: &Issue, code: IssueCode) -> bool {
@@ -43,12 +24,12 @@ fn explains(cause: &Issue, code: IssueCode) -> bool {
     match cause.code {
         // An ERP that invoices what is delivered credits a return by itself.
         C::GoodsReturned => code == C::NetSaleDiffers,
-        C::PaymentMismatch | C::PaymentNotSent => code == C::PaymentDiffers,
+        other if other.is_unrecorded_payment() => code == C::PaymentDiffers,
         // An amendment without changes was to stop or release the goods.
         C::ChangeRejected if changes.is_empty() => code == C::DeliveryDiffers,
         C::ChangeRejected if !changes.iter().any(decision::is_of_lines) => false,
         other => {
-            CAUSES.contains(&other)
+            other.explains_difference()
                 && matches!(
                     code,
                     C::ShortDelivery | C::ExcessDelivery | C::NetSaleDiffers
@@ -76,7 +57,7 @@ pub fn review(
         && raised
             .iter()
             .any(|issue| issue.code == IssueCode::NetSaleDiffers);
-    for &code in IssueCode::COMPARED {
+    for code in IssueCode::matching(IssueCode::is_of_comparison) {
         let is_cause =
             |(cause, state): &(Issue, State)| *state == State::Open && explains(cause, code);
         let is_of_money = matches!(code, IssueCode::NetSaleDiffers | IssueCode::PaymentDiffers);
@@ -97,9 +78,8 @@ pub fn review(
     decision::review(issues, ledger, erp);
 
     if awaits_refund
-        || [IssueCode::COMPARED, CAUSES, &[IssueCode::GoodsReturned]]
-            .iter()
-            .any(|codes| issues.has_open(codes))
+        || issues.has_open(&IssueCode::matching(IssueCode::is_difference))
+        || issues.has_open(&IssueCode::matching(IssueCode::explains_difference))
     {
         Verdict::Differs
     } else if has_dead_letter {
@@ -164,7 +144,10 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
             },
         )
     };
-    IssueCode::COMPARED.iter().filter_map(issue).collect()
+    IssueCode::matching(IssueCode::is_of_comparison)
+        .iter()
+        .filter_map(issue)
+        .collect()
 }
 
 /// The gaps are the subject, so closing the issue accepts no others.

@@ -37,14 +37,6 @@ const OTHER: &str = "other";
 /// The maximum number of channels queried per tenant.
 const CHANNELS: usize = 2 * MAX_LABELS;
 
-/// The differences that raise only a warning. Those in status decide whether an order ships at all.
-const DIFFERENT_FIGURES: &[IssueCode] = &[
-    IssueCode::ShortDelivery,
-    IssueCode::ExcessDelivery,
-    IssueCode::NetSaleDiffers,
-    IssueCode::PaymentDiffers,
-];
-
 /// Refreshes the gauges now and once a minute, until the future is dropped. They keep their values
 /// while the database is unavailable.
 pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
@@ -156,7 +148,8 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
 
 /// The differences, verdicts and debts of a tenant with this label.
 fn books(db: &mut Db, tenant_id: &TenantId, tenant: &str) -> Result<Vec<Sample>, DbError> {
-    let differences = issues::stored::count_only(db, tenant_id, DIFFERENT_FIGURES)?;
+    let differences =
+        issues::stored::count_only(db, tenant_id, IssueCode::is_difference_in_figures)?;
     let mut samples = vec![sample(
         &gauge::STUCK_DIFFERENCES,
         [tenant.to_owned()],

@@ -101,7 +101,7 @@ impl ShopIssuesView {
 
     /// Whether closing it would discard a webhook that is still being retried.
     pub fn is_being_retried(&self) -> bool {
-        self.open.issues.iter().any(|issue| issue.code.is_failure())
+        self.open.issues.iter().any(|issue| issue.code.is_retried())
     }
 
     /// Whether it has a difference between the shop and the ERP, which can be accepted.

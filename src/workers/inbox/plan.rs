@@ -453,13 +453,7 @@ impl<'a> Plan<'a> {
 
     /// Keeps all issues except those about events.
     fn keep_order_issues(&mut self) {
-        self.keep_where(|issue, _| {
-            !issue.code.is_failure()
-                && !matches!(
-                    issue.code,
-                    IssueCode::EventUnreadable | IssueCode::StaleSnapshot
-                )
-        });
+        self.keep_where(|issue, _| !issue.code.is_about_event());
     }
 
     fn all(&self, code: IssueCode) -> impl Iterator<Item = &'a (Issue, State)> + use<'a> {

@@ -209,7 +209,8 @@ impl Poll<'_> {
             Err(error) => (BTreeSet::new(), Err(error)),
         };
         // An unreadable order may have lacked a part only for a moment, and keeps its date.
-        let codes = [IssueCode::AWAITING_SHOP, &[IssueCode::OrderUnreadable]].concat();
+        let codes =
+            IssueCode::matching(|code| code.awaits_shop() || code == IssueCode::OrderUnreadable);
         let waiting = self.inbox.read(self.shop, move |db, shop| {
             issues::orders_with(db, shop, &codes, ORDERS_WITH_ISSUES)
         });

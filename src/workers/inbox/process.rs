@@ -594,9 +594,9 @@ fn is_about_the_command(problem: &Problem) -> bool {
 /// end.
 fn wants_poll(facts: &Facts, stored: &[(Issue, State)]) -> bool {
     let awaits_shop = |issues: &[(Issue, State)]| {
-        issues.iter().any(|(issue, state)| {
-            *state == State::Open && IssueCode::AWAITING_SHOP.contains(&issue.code)
-        })
+        issues
+            .iter()
+            .any(|(issue, state)| *state == State::Open && issue.code.awaits_shop())
     };
     let (waited, waits) = (awaits_shop(&facts.issues), awaits_shop(stored));
     let was_fetched = facts.event.kind == EventKind::Fetched;
@@ -675,10 +675,9 @@ fn lock_for_review(
             .count();
         code.is_of_inbox() && before != raised.iter().filter(|issue| issue.code == *code).count()
     };
+    let causes = IssueCode::matching(IssueCode::explains_difference);
     match &facts.ours {
-        Some(ours) if crate::order::differences::CAUSES.iter().any(has_changed) => {
-            order::lock(db, tenant_id, &ours.order_id)
-        }
+        Some(ours) if causes.iter().any(has_changed) => order::lock(db, tenant_id, &ours.order_id),
         _ => Ok(None),
     }
 }

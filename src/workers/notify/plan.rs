@@ -9,9 +9,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::db::Timestamp;
+use crate::issues::OpenIssue;
 use crate::issues::dead_letters::DeadLetterCode;
 use crate::issues::health::{ConnectionId, Health, State};
-use crate::issues::{IssueCode, OpenIssue};
 use crate::store::connection::Destination;
 
 /// The most causes that one notification lists.
@@ -120,7 +120,7 @@ fn is_finding(issue: &OpenIssue) -> bool {
     let OpenIssue::Shop(entry) = issue else {
         return false;
     };
-    entry.newest.follows_figures() || entry.newest == IssueCode::ParcelNotRecorded
+    entry.newest.is_found_by_erp_check()
 }
 
 /// Whether a stock sync fails because of an outage of its ERP or its shop. That includes an outage
@@ -221,7 +221,7 @@ mod tests {
     use super::*;
     use crate::connectors::MessageType;
     use crate::issues::dead_letters::{DeadLetter, Reason};
-    use crate::issues::{Issue, ShopIssues};
+    use crate::issues::{Issue, IssueCode, ShopIssues};
     use crate::outbox::Kind;
     use crate::store::connection::outcome::Outcome;
 

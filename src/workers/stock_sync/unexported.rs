@@ -44,7 +44,8 @@ pub(super) fn read(
         );
     }
     let queued = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
-    let with_issues = issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, MAX_ORDERS.into())?;
+    let codes = IssueCode::matching(IssueCode::leaves_stock_in_doubt);
+    let with_issues = issues::orders_with(db, shop, &codes, MAX_ORDERS.into())?;
 
     let mut in_doubt: Vec<Ordered> = queued.iter().flat_map(ordered).collect();
     for order_id in &with_issues {

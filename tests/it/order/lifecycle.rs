@@ -203,7 +203,7 @@ fn another_issue_hides_only_the_differences_that_it_can_explain() {
         let mut issues = IssueList(vec![(Issue::new(other), state)]);
         differences::review(&mut issues, &comparison, &ledger, Capabilities::ALL, false);
         assert_eq!(
-            issues.has_open(C::COMPARED),
+            issues.has_open(&C::matching(C::is_of_comparison)),
             is_raised,
             "{other}, {state}: {kinds}"
         );

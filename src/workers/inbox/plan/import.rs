@@ -11,18 +11,6 @@ use crate::body::Body;
 use crate::db::Timestamp;
 use crate::issues::{Issue, IssueCode, State};
 
-/// The issues of an order that is not imported.
-const IMPORT_ISSUES: &[IssueCode] = &[
-    IssueCode::OrderUnreadable,
-    IssueCode::ImportRejected,
-    IssueCode::UnknownStatus,
-    IssueCode::PurchaseDateUnknown,
-    IssueCode::PurchaseBackdated,
-    IssueCode::DeletedBeforeImport,
-    IssueCode::MissingAfterRestore,
-    IssueCode::ImportUnconfirmed,
-];
-
 /// For this long after the first day begins, a webhook of the day before may just be late.
 const LATE_WEBHOOK: Duration = Duration::from_hours(1);
 
@@ -52,12 +40,10 @@ impl Plan<'_> {
             return self.create();
         }
         // Keep closed import issues: the operator may have entered the order in the ERP by hand.
-        self.keep_where(|issue, state| {
-            state == State::Closed && IMPORT_ISSUES.contains(&issue.code)
-        });
+        self.keep_where(|issue, state| state == State::Closed && issue.code.blocks_import());
         let state = |snapshot: &Snapshot| (snapshot.modified_at, snapshot.stage, snapshot.deleted);
         if self.was_handled_by_operator() && previous.as_ref().map(state) == Some(state(current)) {
-            return self.keep(IMPORT_ISSUES);
+            return self.keep_where(|issue, _| issue.code.blocks_import());
         }
         if self.check_same_second() {
             return;
@@ -207,7 +193,7 @@ impl Plan<'_> {
     }
 
     fn was_handled_by_operator(&self) -> bool {
-        IMPORT_ISSUES
+        IssueCode::matching(IssueCode::blocks_import)
             .iter()
             .any(|code| self.find(*code, State::Closed).is_some())
     }

@@ -200,9 +200,7 @@ impl<'a> Plan<'a> {
                     Some(refund) => refunds.ready.push(refund.clone()),
                     None => self.raise(issue.clone()),
                 }
-            } else if IssueCode::REFUNDS.contains(&issue.code)
-                && issue.code != IssueCode::RefundsHidden
-            {
+            } else if issue.code.is_about_refund() && issue.code != IssueCode::RefundsHidden {
                 self.raise(issue.clone());
             }
         }

@@ -122,7 +122,7 @@ on_either_database! {
         inbox(&world, &[SECRET, poll::KEY]).process_once().await.expect("the database works");
         let mut db = crate::workers::retention::connect(world.database());
         let shop = shop::all(&mut db).expect("it works").remove(0);
-        let asked: BTreeSet<_> = (0..200).flat_map(|_| issues::orders_with(&mut db, &shop, issues::IssueCode::AWAITING_SHOP, 1).expect("it works")).collect();
+        let asked: BTreeSet<_> = (0..200).flat_map(|_| issues::orders_with(&mut db, &shop, &issues::IssueCode::matching(issues::IssueCode::awaits_shop), 1).expect("it works")).collect();
         assert_eq!(Vec::from_iter(asked), ["1", "2", "3"]);
     }
 

@@ -1,0 +1,332 @@
+//! The one table that classifies the issue codes, and the questions that it answers.
+//!
+//! The table has no wildcard, so a new code does not compile until it has a row.
+
+use super::IssueCode;
+
+/// The part of the service that raises an issue, and deletes the issue when its cause is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Owner {
+    /// The inbox. Each time it evaluates an order, it deletes those of its issues that its planner
+    /// does not raise again. That includes an issue which other code has raised with such a code.
+    Inbox,
+    /// The review that follows each change of an order's ledger.
+    Ledger,
+    /// The comparison of an order's ledger with its sale.
+    Comparison,
+    /// The poll of the ERP, when it records parcels or advances the bookkeeping.
+    ErpPoll,
+    /// The handling of an amendment that the ERP rejects, or cannot apply.
+    Amendment,
+    /// The stock sync. Its issues are about a whole shop, and not about one order.
+    StockSync,
+}
+
+/// What it means that an operator closes an issue.
+///
+/// Every meaning but `Temporary` is permanent: the cleaner never deletes the closed issue, and the
+/// inbox keeps it although its planner no longer raises it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Closing {
+    /// The operator has dealt with the issue, and the service may forget that later.
+    Temporary,
+    /// The service goes on relying on the decision, for example to ignore a reused order id.
+    Permanent,
+    /// The operator accepts a difference between the shop and the ERP, for as long as it exists.
+    Accepts,
+    /// The issue's payment is booked by hand. The ledger counts it, and the service never sends it.
+    BooksPayment,
+    /// The issue's refund is booked by hand. The ledger counts it, and the service never sends it.
+    BooksRefund,
+}
+
+/// How the metrics report an order. An order with issues of several urgencies raises an alert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Urgency {
+    /// Goods may fail to ship, or ship wrongly, until an operator acts.
+    Alert,
+    /// A refund is not in the ERP's books. The customer has the money, so a warning is enough.
+    RefundWarning,
+    /// A quantity or an amount differs, but not whether the order ships, so a warning is enough.
+    FigureWarning,
+}
+
+/// A property that only some codes have. Each is explained at the method that reads it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flag {
+    /// See [`IssueCode::is_about_event`].
+    AboutEvent,
+    /// See [`IssueCode::is_retried`].
+    Retried,
+    /// See [`IssueCode::awaits_shop`].
+    AwaitsShop,
+    /// See [`IssueCode::blocks_import`].
+    BlocksImport,
+    /// See [`IssueCode::allows_import`].
+    AllowsImport,
+    /// See [`IssueCode::leaves_stock_in_doubt`].
+    StockInDoubt,
+    /// See [`IssueCode::explains_difference`].
+    ExplainsDifference,
+    /// See [`IssueCode::quotes_error`].
+    QuotesError,
+}
+
+/// One row of the table.
+struct IssueClass {
+    owner: Owner,
+    closing: Closing,
+    urgency: Urgency,
+    flags: &'static [Flag],
+}
+
+/// The table.
+#[rustfmt::skip]
+#[expect(clippy::match_same_arms, reason = "each code has a row of its own")]
+fn classify(code: IssueCode) -> IssueClass {
+    use Closing::{Accepts, BooksPayment, BooksRefund, Permanent, Temporary};
+    use Flag::{
+        AboutEvent, AllowsImport, AwaitsShop, BlocksImport, ExplainsDifference, QuotesError,
+        Retried, StockInDoubt,
+    };
+    use IssueCode as C;
+    use Owner::{Amendment, Comparison, ErpPoll, Inbox, Ledger, StockSync};
+    use Urgency::{Alert, FigureWarning, RefundWarning};
+
+    let (owner, closing, urgency, flags): (Owner, Closing, Urgency, &[Flag]) = match code {
+        // Webhook events
+        C::InternalError   => (Inbox, Temporary, Alert, &[AboutEvent, Retried]),
+        C::ShopKeyRevoked  => (Inbox, Temporary, Alert, &[AboutEvent, Retried]),
+        C::EventUnreadable => (Inbox, Temporary, Alert, &[AboutEvent, QuotesError]),
+        C::StaleSnapshot   => (Inbox, Temporary, Alert, &[AboutEvent, AllowsImport, StockInDoubt,
+                                                          AwaitsShop, QuotesError]),
+
+        // Reading and importing a shop's order
+        C::OrderIdReused       => (Inbox, Permanent, Alert, &[StockInDoubt]),
+        C::OrderUnreadable     => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
+                                                              QuotesError]),
+        C::OrderIncomplete     => (Inbox, Temporary, Alert, &[AwaitsShop, QuotesError]),
+        C::ImportRejected      => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
+                                                              QuotesError]),
+        C::UnknownStatus       => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
+                                                              AllowsImport]),
+        C::PurchaseDateUnknown => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
+                                                              AllowsImport, AwaitsShop,
+                                                              QuotesError]),
+        C::PurchaseBackdated   => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
+                                                              AllowsImport]),
+        C::DeletedBeforeImport => (Inbox, Temporary, Alert, &[BlocksImport]),
+        C::MissingAfterRestore => (Inbox, Temporary, Alert, &[BlocksImport]),
+        C::ImportUnconfirmed   => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
+                                                              AllowsImport]),
+
+        // Edits
+        C::OrderChanged   => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
+        C::ChangeConflict => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
+        C::ChangeReverted => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
+        C::ChangeRejected => (Amendment, Temporary, Alert, &[StockInDoubt, ExplainsDifference,
+                                                             QuotesError]),
+
+        // Stopping and reopening an order
+        C::OrderDeleted           => (Inbox, Temporary, Alert, &[]),
+        C::OrderReopened          => (Inbox, Temporary, Alert, &[StockInDoubt]),
+        C::ReopenWaiting          => (Inbox, Temporary, Alert, &[StockInDoubt]),
+        C::PaymentFailed          => (Inbox, Temporary, Alert, &[]),
+        C::RefundedGoodsOpen      => (Inbox, Temporary, Alert, &[]),
+        C::CancelRejected         => (Inbox, Temporary, Alert, &[ExplainsDifference]),
+        C::RefundedButShipped     => (Inbox, Temporary, Alert, &[ExplainsDifference]),
+        C::RefundedExceptGiftCard => (Inbox, Temporary, Alert, &[]),
+
+        // Payments
+        C::PaymentAwaitingOrder  => (Inbox, Temporary,    Alert, &[]),
+        C::PaymentAwaitingRefund => (Inbox, Temporary,    Alert, &[AwaitsShop, QuotesError]),
+        C::PaymentMismatch       => (Inbox, BooksPayment, Alert, &[ExplainsDifference]),
+        C::PaymentNotSent        => (Inbox, BooksPayment, Alert, &[ExplainsDifference]),
+
+        // Refunds
+        C::RefundAwaitingDetails => (Inbox, BooksRefund, RefundWarning, &[ExplainsDifference,
+                                                                          AwaitsShop, QuotesError]),
+        C::RefundNotSent         => (Inbox, BooksRefund, RefundWarning, &[ExplainsDifference]),
+        C::RefundsUnreadable     => (Inbox, Permanent,   RefundWarning, &[ExplainsDifference]),
+        C::RefundsHidden         => (Inbox, Temporary,   RefundWarning, &[ExplainsDifference]),
+        C::RefundMissing         => (Inbox, Temporary,   RefundWarning, &[AwaitsShop, QuotesError]),
+        C::RefundDeleted         => (Inbox, Permanent,   RefundWarning, &[ExplainsDifference]),
+
+        // The ledger
+        C::PaidNotRefunded => (Ledger, Permanent, Alert, &[]),
+        C::PaymentDue      => (Ledger, Permanent, Alert, &[]),
+        C::GoodsStopped    => (Ledger, Permanent, Alert, &[]),
+        C::GoodsReturned   => (Ledger, Accepts,   Alert, &[]),
+
+        // The comparison
+        C::SaleMissing            => (Comparison, Accepts, Alert,         &[]),
+        C::ReopenedInErp          => (Comparison, Accepts, Alert,         &[]),
+        C::CancelledAfterShipping => (Comparison, Accepts, Alert,         &[ExplainsDifference]),
+        C::DeliveryDiffers        => (Comparison, Accepts, Alert,         &[]),
+        C::ShortDelivery          => (Comparison, Accepts, FigureWarning, &[]),
+        C::ExcessDelivery         => (Comparison, Accepts, FigureWarning, &[]),
+        C::NetSaleDiffers         => (Comparison, Accepts, FigureWarning, &[]),
+        C::PaymentDiffers         => (Comparison, Accepts, FigureWarning, &[]),
+
+        // The rest of the poll of the ERP
+        C::InvoicingIncomplete => (ErpPoll, Permanent, Alert, &[]),
+        C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert, &[QuotesError]),
+
+        // Stock
+        C::StockUnknown  => (StockSync, Temporary, Alert, &[]),
+        C::StockRejected => (StockSync, Temporary, Alert, &[]),
+    };
+
+    IssueClass { owner, closing, urgency, flags }
+}
+
+impl IssueCode {
+    /// The codes that meet a condition, in the order of their declaration. For example,
+    /// `IssueCode::matching(IssueCode::awaits_shop)`.
+    #[must_use]
+    pub fn matching(condition: impl Fn(IssueCode) -> bool) -> Vec<IssueCode> {
+        let all = IssueCode::ALL.iter().copied();
+        all.filter(|code| condition(*code)).collect()
+    }
+
+    /// Whether the inbox raises and ends the issue. Other issues do not depend on a snapshot.
+    #[must_use]
+    pub fn is_of_inbox(self) -> bool {
+        classify(self).owner == Owner::Inbox
+    }
+
+    /// Whether the comparison of ledger and sale raises and ends the issue.
+    #[must_use]
+    pub fn is_of_comparison(self) -> bool {
+        classify(self).owner == Owner::Comparison
+    }
+
+    /// Whether checking an order against the ERP can raise the issue. A pass over all orders can
+    /// raise many such issues at once.
+    #[must_use]
+    pub fn is_found_by_erp_check(self) -> bool {
+        match classify(self).owner {
+            Owner::Ledger | Owner::Comparison | Owner::ErpPoll => true,
+            Owner::Inbox | Owner::Amendment | Owner::StockSync => false,
+        }
+    }
+
+    /// Whether the issue never expires once it is closed, because the service relies on the
+    /// operator's decision.
+    #[must_use]
+    pub fn is_permanent(self) -> bool {
+        classify(self).closing != Closing::Temporary
+    }
+
+    /// Whether closing the issue accepts a difference between the shop and the ERP.
+    #[must_use]
+    pub fn is_difference(self) -> bool {
+        classify(self).closing == Closing::Accepts
+    }
+
+    /// Whether the issue stands for a payment that the customer has made, and that the ledger
+    /// counts only once the issue is closed.
+    #[must_use]
+    pub fn is_unrecorded_payment(self) -> bool {
+        classify(self).closing == Closing::BooksPayment
+    }
+
+    /// Whether the issue stands for a refund that the customer has received, and that the ledger
+    /// counts only once the issue is closed.
+    #[must_use]
+    pub fn is_unrecorded_refund(self) -> bool {
+        classify(self).closing == Closing::BooksRefund
+    }
+
+    /// Whether the issue is about getting a shop's refund into the ERP's books. Such an issue
+    /// raises a warning instead of an alert.
+    #[must_use]
+    pub fn is_about_refund(self) -> bool {
+        classify(self).urgency == Urgency::RefundWarning
+    }
+
+    /// Whether the issue is a difference in a quantity or an amount, and not in the order's status.
+    /// Such an issue raises a warning instead of an alert.
+    #[must_use]
+    pub fn is_difference_in_figures(self) -> bool {
+        classify(self).urgency == Urgency::FigureWarning
+    }
+
+    /// Whether the issue is about one webhook event, and not about the state of its order.
+    #[must_use]
+    pub fn is_about_event(self) -> bool {
+        self.has(Flag::AboutEvent)
+    }
+
+    /// Whether the issue's webhook event is still pending, and the inbox retries it by itself.
+    #[must_use]
+    pub fn is_retried(self) -> bool {
+        self.has(Flag::Retried)
+    }
+
+    /// Whether a response of the shop's API can end the issue. Each poll of the shop fetches the
+    /// orders with such an issue again.
+    #[must_use]
+    pub fn awaits_shop(self) -> bool {
+        self.has(Flag::AwaitsShop)
+    }
+
+    /// Whether the issue says why an order is not imported. An operator who closes such an issue
+    /// may have entered the order in the ERP by hand.
+    #[must_use]
+    pub fn blocks_import(self) -> bool {
+        self.has(Flag::BlocksImport)
+    }
+
+    /// Whether an operator can resolve the issue by importing the order as it is.
+    #[must_use]
+    pub fn allows_import(self) -> bool {
+        self.has(Flag::AllowsImport)
+    }
+
+    /// Whether the order may have taken goods from the shop's stock that the ERP does not know of.
+    #[must_use]
+    pub fn leaves_stock_in_doubt(self) -> bool {
+        self.has(Flag::StockInDoubt)
+    }
+
+    /// Whether the issue says why the ERP's figures are not right yet. One cause is one issue, so
+    /// the comparison raises a difference only if the difference outlasts such an issue.
+    #[must_use]
+    pub fn explains_difference(self) -> bool {
+        self.has(Flag::ExplainsDifference)
+    }
+
+    /// Whether the issue's [detail](super::Params::detail) is an error message, which is written
+    /// for an administrator and stays out of the main text.
+    pub(super) fn quotes_error(self) -> bool {
+        self.has(Flag::QuotesError)
+    }
+
+    fn has(self, flag: Flag) -> bool {
+        classify(self).flags.contains(&flag)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The order decides which issue an operator reads first, and which heading the desk shows.
+    #[test]
+    fn the_comparison_raises_the_state_of_the_sale_before_goods_and_goods_before_money() {
+        assert_eq!(
+            IssueCode::matching(IssueCode::is_of_comparison),
+            [
+                IssueCode::SaleMissing,
+                IssueCode::ReopenedInErp,
+                IssueCode::CancelledAfterShipping,
+                IssueCode::DeliveryDiffers,
+                IssueCode::ShortDelivery,
+                IssueCode::ExcessDelivery,
+                IssueCode::NetSaleDiffers,
+                IssueCode::PaymentDiffers,
+            ]
+        );
+    }
+}
