@@ -7,7 +7,7 @@ use crate::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, Resolution, State, of_erp};
+use crate::issues::{self, IssueResolution, State, of_erp};
 use crate::json::Json;
 use crate::order::{Update, decision, ledger};
 use crate::problem::{Code, Problem};
@@ -86,10 +86,10 @@ impl Command for ResolveIssue {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let request = tx.request;
         let (resolution, state, decision) = match self.resolution.outcome {
-            DeliveryAction::Again => (Resolution::Retry, "waiting", "retry"),
-            DeliveryAction::Take => (Resolution::Import, "waiting", "take"),
-            DeliveryAction::Done => (Resolution::Close, "done", "done"),
-            DeliveryAction::Accept => (Resolution::Accept, "done", "accept"),
+            DeliveryAction::Again => (IssueResolution::Retry, "waiting", "retry"),
+            DeliveryAction::Take => (IssueResolution::Import, "waiting", "take"),
+            DeliveryAction::Done => (IssueResolution::Close, "done", "done"),
+            DeliveryAction::Accept => (IssueResolution::Accept, "done", "accept"),
         };
         let order_id = issues::order_of(tx.db, &request.tenant_id, &self.issue_id)?;
         let order = order_id
@@ -106,7 +106,9 @@ impl Command for ResolveIssue {
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
         // The issue that represents the entry may be no difference, and is deleted when it ends.
-        let accepted = order.as_ref().filter(|_| resolution == Resolution::Accept);
+        let accepted = order
+            .as_ref()
+            .filter(|_| resolution == IssueResolution::Accept);
         let entry = Entry {
             tenant_id: &request.tenant_id,
             decision_id: &request.operation_id,
@@ -123,7 +125,9 @@ impl Command for ResolveIssue {
             order_check::invalidate(tx.db, &request.tenant_id, &order.order_id, tx.now)?;
         }
         let has_message = match &order {
-            Some(order) if matches!(resolution, Resolution::Close | Resolution::Accept) => {
+            Some(order)
+                if matches!(resolution, IssueResolution::Close | IssueResolution::Accept) =>
+            {
                 follow_decision(tx, order)?
             }
             _ => false,

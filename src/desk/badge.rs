@@ -5,7 +5,7 @@ use std::fmt;
 use askama::filters::HtmlSafe;
 use model::ledger::{Ledger, OrderState, PaymentStatus, Stop};
 
-use crate::issues::health::State;
+use crate::issues::health::HealthState;
 use crate::store::order::{Fulfilment, Status};
 use crate::store::order_check::Verdict;
 
@@ -109,15 +109,15 @@ pub fn of_verdict(verdict: Verdict) -> Badge {
 }
 
 /// The state of a connection.
-pub fn of_connection(state: State) -> Badge {
+pub fn of_connection(state: HealthState) -> Badge {
     match state {
-        State::Healthy => Badge(Tone::Good, "Healthy"),
-        State::Paused => Badge(Tone::Warning, "Paused"),
-        State::Waiting => Badge(Tone::Warning, "Waiting"),
-        State::Unavailable => Badge(Tone::Bad, "Unavailable"),
-        State::Failing => Badge(Tone::Bad, "Failing"),
-        State::Missing => Badge(Tone::Bad, "Not configured"),
-        State::NotUsed => Badge(Tone::Neutral, "Not used"),
+        HealthState::Healthy => Badge(Tone::Good, "Healthy"),
+        HealthState::Paused => Badge(Tone::Warning, "Paused"),
+        HealthState::Waiting => Badge(Tone::Warning, "Waiting"),
+        HealthState::Unavailable => Badge(Tone::Bad, "Unavailable"),
+        HealthState::Failing => Badge(Tone::Bad, "Failing"),
+        HealthState::Missing => Badge(Tone::Bad, "Not configured"),
+        HealthState::NotUsed => Badge(Tone::Neutral, "Not used"),
     }
 }
 

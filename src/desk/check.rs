@@ -47,7 +47,7 @@ pub fn acceptance(
     if check.verdict != Verdict::Accepted {
         return Ok(None);
     }
-    issues::stored::acceptance(db, tenant_id, order)
+    issues::acceptance(db, tenant_id, order)
 }
 
 impl CheckView {

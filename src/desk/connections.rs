@@ -14,7 +14,7 @@ use crate::commands::pause_connection::PauseConnection;
 use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
-use crate::issues::health::{self, ConnectionId, Health, State};
+use crate::issues::health::{self, ConnectionId, Health, HealthState};
 use crate::problem::{Code, Problem};
 use crate::store::connection::{self, Destination};
 use crate::store::order::channels;
@@ -64,11 +64,14 @@ impl Card {
     }
 
     fn is_configured(&self) -> bool {
-        !matches!(self.health.state, State::Missing | State::NotUsed)
+        !matches!(
+            self.health.state,
+            HealthState::Missing | HealthState::NotUsed
+        )
     }
 
     fn is_paused(&self) -> bool {
-        self.health.state == State::Paused
+        self.health.state == HealthState::Paused
     }
 
     fn has_mappings(&self) -> bool {

@@ -14,7 +14,7 @@ use super::queries;
 use super::request::{DeskContext, html};
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
-use crate::issues::health::{self, ConnectionId, Health, State};
+use crate::issues::health::{self, ConnectionId, Health, HealthState};
 use crate::issues::{self, Tally};
 use crate::problem::Problem;
 use crate::store::connection::Destination;
@@ -107,7 +107,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let now = layout.now;
     found
         .connections
-        .retain(|connection| connection.state != State::NotUsed);
+        .retain(|connection| connection.state != HealthState::NotUsed);
     found.delivery_times.sort_unstable();
     let erp = found
         .connections
@@ -142,8 +142,12 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
 }
 
 fn sentence(issues: i64, connections: &[Health]) -> String {
-    let any = |is: fn(State) -> bool| connections.iter().any(|connection| is(connection.state));
-    let connection = match (any(State::is_down), any(|state| state == State::Paused)) {
+    let any =
+        |is: fn(HealthState) -> bool| connections.iter().any(|connection| is(connection.state));
+    let connection = match (
+        any(HealthState::is_down),
+        any(|state| state == HealthState::Paused),
+    ) {
         (true, _) => Some("connection is down"),
         (false, true) => Some("connection is paused"),
         (false, false) => None,

@@ -11,7 +11,7 @@ use diesel::sql_types::Bool;
 use crate::connectors::MessageType;
 use crate::connectors::mapping::Source;
 use crate::db::schema::{attempts, operations, orders, outbox};
-use crate::db::{self, Db, DbError};
+use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::outbox::Kind;
@@ -28,7 +28,7 @@ crate::token_enum! {
 }
 
 crate::token_enum! {
-    /// Why a message needs attention. It follows from the message's row, so it is not stored.
+    /// Why a message needs an operator. The code follows from the message's row, and is not stored.
     pub enum DeadLetterCode {
         /// The ERP rejected the order.
         OrderRejected = "order_rejected",
@@ -47,14 +47,14 @@ crate::token_enum! {
     }
 }
 
-/// A dead letter or a rejected order that needs attention.
+/// A dead letter or a rejected order that needs an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// Since when it has needed attention.
-    pub since: db::Timestamp,
-    /// Which kind of entry it is.
+    /// Since when the entry has needed an operator.
+    pub since: Timestamp,
+    /// Whether the entry is an unresolved operation or a rejected order.
     pub reason: Reason,
-    /// The order that it is about.
+    /// The order that the entry is about.
     pub order_id: OrderId,
     /// The operation that an operator retries or resolves.
     pub operation_id: String,
@@ -66,26 +66,38 @@ pub struct DeadLetter {
     pub detail: String,
     /// Since when the destination may have the message. `None` if it certainly does not, so that a
     /// retry cannot create a duplicate.
-    pub unknown_since: Option<db::Timestamp>,
-    /// Whether it may have arrived at a previously connected ERP, which only an operator can check.
+    pub unknown_since: Option<Timestamp>,
+    /// Whether the message may have arrived at a previously connected ERP, which only an operator
+    /// can check.
     pub destination_changed: bool,
     /// What the last attempt found no product or tax for.
     pub unmapped: Option<Source>,
 }
 
 impl DeadLetter {
-    /// The stable code of this issue.
+    /// The stable code that says why the entry needs an operator. If several codes apply, the first
+    /// one below is returned.
     #[must_use]
     pub fn code(&self) -> DeadLetterCode {
+        if self.reason == Reason::Rejected {
+            return DeadLetterCode::OrderRejected;
+        }
+
+        let may_have_arrived = self.unknown_since.is_some();
+        if may_have_arrived && self.destination_changed {
+            return DeadLetterCode::DestinationChanged;
+        }
+        if self.last_outcome == Some(Outcome::Conflict) {
+            return DeadLetterCode::Conflict;
+        }
+        if may_have_arrived {
+            return DeadLetterCode::OutcomeUnknown;
+        }
+
         match self.last_outcome {
-            _ if self.reason == Reason::Rejected => DeadLetterCode::OrderRejected,
-            _ if self.unknown_since.is_some() && self.destination_changed => {
-                DeadLetterCode::DestinationChanged
-            }
-            Some(Outcome::Conflict) => DeadLetterCode::Conflict,
-            _ if self.unknown_since.is_some() => DeadLetterCode::OutcomeUnknown,
             Some(Outcome::Rejected) => DeadLetterCode::MessageRejected,
             Some(_) => DeadLetterCode::RetriesExhausted,
+            // Only a message that a failed export holds back is listed without any attempt.
             None => DeadLetterCode::OrderNotExported,
         }
     }
@@ -95,30 +107,36 @@ impl DeadLetter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterCursor {
     /// [`DeadLetter::since`] of that entry.
-    pub since: db::Timestamp,
+    pub since: Timestamp,
     /// [`DeadLetter::operation_id`] of that entry.
     pub operation_id: String,
 }
 
-/// The predicate of the partial index `operations_unresolved`. A query must repeat it to use the
-/// index.
+/// The predicate of the partial index `operations_unresolved`. A query must repeat the predicate to
+/// use the index.
 pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
-/// The predicate of the partial index `orders_refused`.
+/// The predicate of the partial index `orders_refused`: a rejected order that no operator has given
+/// up.
 const REJECTED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 
-/// Leaves out the ERP messages that wait for a rejected order, which is their issue. If an operator
-/// closes the order, they need a decision of their own.
-const HAS_OWN_CAUSE: &str = "NOT EXISTS (SELECT 1 FROM orders AS cause JOIN outbox AS held \
-    ON held.tenant_id = cause.tenant_id AND held.order_id = cause.order_id \
+/// The SQL condition that an unresolved operation has a cause of its own.
+///
+/// A message to the ERP has none while it waits for a rejected order, because that order is the
+/// entry to resolve. If an operator gives the order up, the message needs a decision after all.
+const HAS_OWN_CAUSE: &str = "NOT EXISTS (\
+    SELECT 1 FROM orders AS cause \
+    JOIN outbox AS held ON held.tenant_id = cause.tenant_id AND held.order_id = cause.order_id \
     WHERE cause.tenant_id = operations.tenant_id AND cause.order_id = operations.order_id \
     AND cause.status = 'rejected' AND cause.given_up_at IS NULL \
     AND held.operation_id = operations.operation_id AND held.destination IN ('erp', 'erp.refund'))";
 
-/// The `since` of a tenant's oldest entries, up to `most` of each kind. Without a limit, another
-/// tenant's backlog can make PostgreSQL read the whole table.
-pub fn oldest(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Vec<db::Timestamp>, DbError> {
-    let unresolved: Vec<db::Timestamp> = on_db!(&mut *db, conn => operations::table
+/// Since when each of a tenant's oldest entries has waited: up to `most` unresolved operations, and
+/// up to `most` rejected orders.
+///
+/// Without a limit, another tenant's backlog can make PostgreSQL read the whole table.
+pub fn oldest(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Vec<Timestamp>, DbError> {
+    let unresolved: Vec<Timestamp> = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
         .filter(sql::<Bool>(HAS_OWN_CAUSE))
@@ -126,192 +144,226 @@ pub fn oldest(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Vec<db::Ti
         .order(operations::updated_at)
         .limit(most)
         .load(conn))?;
-    let rejected: Vec<db::Timestamp> = on_db!(&mut *db, conn => orders::table
+
+    let rejected: Vec<Timestamp> = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(REJECTED))
         .select(orders::updated_at)
         .order(orders::updated_at)
         .limit(most)
         .load(conn))?;
+
     Ok([unresolved, rejected].concat())
 }
 
-/// How many of a tenant's entries are refunds.
+/// How many of a tenant's dead letters are refunds.
 pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
-    let unresolved: i64 = on_db!(&mut *db, conn => operations::table
+    Ok(on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
         .filter(sql::<Bool>(HAS_OWN_CAUSE))
         .filter(operations::command.eq("refunds.create"))
         .count()
-        .get_result(conn))?;
-    Ok(unresolved)
+        .get_result(conn))?)
 }
 
-/// Up to `limit` dead letters of a tenant after the cursor `after`, newest first.
+/// Up to `limit` entries of a tenant after the cursor `after`, newest first. A message that only
+/// waits for a rejected order is left out.
 pub fn list(
     db: &mut Db,
     tenant_id: &TenantId,
     after: Option<&DeadLetterCursor>,
     limit: i64,
 ) -> Result<Vec<DeadLetter>, DbError> {
-    read(
-        db,
-        tenant_id,
-        Filter {
-            after,
-            order_id: None,
-            limit,
-        },
-    )
+    let selection = DeadLetterSelection {
+        after,
+        order_id: None,
+        limit,
+    };
+    read(db, tenant_id, selection)
 }
 
-/// The entries of one order, newest first, including the messages that only wait for it.
+/// All entries of one order, newest first, including the messages that only wait for that order.
 pub fn of_order(
     db: &mut Db,
     tenant_id: &TenantId,
     order_id: &OrderId,
 ) -> Result<Vec<DeadLetter>, DbError> {
-    read(
-        db,
-        tenant_id,
-        Filter {
-            after: None,
-            order_id: Some(order_id),
-            limit: i64::MAX,
-        },
-    )
+    let selection = DeadLetterSelection {
+        after: None,
+        order_id: Some(order_id),
+        limit: i64::MAX,
+    };
+    read(db, tenant_id, selection)
 }
 
-/// Selects the entries to read.
+/// Which entries to read.
 #[derive(Clone, Copy, Debug)]
-struct Filter<'a> {
+struct DeadLetterSelection<'a> {
+    /// Only the entries that are listed after this position.
     after: Option<&'a DeadLetterCursor>,
+    /// Only the entries of this order.
     order_id: Option<&'a OrderId>,
     limit: i64,
 }
 
-fn read(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    selection: Filter<'_>,
-) -> Result<Vec<DeadLetter>, DbError> {
-    let mut found = unresolved(db, tenant_id, selection)?;
-    found.extend(rejected(db, tenant_id, selection)?);
-    found.sort_unstable_by(|one, other| {
-        (other.since, &other.operation_id).cmp(&(one.since, &one.operation_id))
-    });
-    found.truncate(usize::try_from(selection.limit).unwrap_or_default());
-    let operation_ids: Vec<&str> = found
-        .iter()
-        .map(|found| found.operation_id.as_str())
-        .collect();
-    let mut messages = messages(db, tenant_id, &operation_ids)?;
-    let dead_letters = found.into_iter().filter_map(|found| {
-        let message = messages.remove(&found.operation_id);
-        // A message of a kind that only a newer version knows is listed by that version.
-        (message.is_some() || found.reason == Reason::Rejected).then(|| found.with_message(message))
-    });
-    Ok(dead_letters.collect())
-}
-
-/// An entry of one of the two indexes.
+/// An operation that needs an operator, before its message has been read.
 #[derive(Clone, Debug)]
-struct Found {
-    since: db::Timestamp,
+struct ListedOperation {
+    since: Timestamp,
     reason: Reason,
     operation_id: String,
     order_id: OrderId,
 }
 
-fn unresolved(
+/// An operation's message with its last attempt. The last three fields are `None` if there was no
+/// attempt.
+#[derive(Clone, Debug, Queryable)]
+struct MessageWithAttempt {
+    kind: Kind,
+    unknown_since: Option<Timestamp>,
+    /// 0 or 1.
+    destination_changed: i32,
+    outcome: Option<Outcome>,
+    detail: Option<String>,
+    unmapped: Option<String>,
+}
+
+/// Reads the selected entries, newest first: merges the unresolved operations with the rejected
+/// orders, and adds the message of each.
+fn read(
     db: &mut Db,
     tenant_id: &TenantId,
-    selection: Filter<'_>,
-) -> Result<Vec<Found>, DbError> {
-    let rows: Vec<(db::Timestamp, String, Option<OrderId>)> = on_db!(db, conn => {
-        let mut rows = operations::table
+    selection: DeadLetterSelection<'_>,
+) -> Result<Vec<DeadLetter>, DbError> {
+    let mut listed = unresolved_operations(db, tenant_id, selection)?;
+    listed.extend(rejected_exports(db, tenant_id, selection)?);
+    listed.sort_unstable_by(|one, other| one.position().cmp(&other.position()).reverse());
+    listed.truncate(usize::try_from(selection.limit).unwrap_or_default());
+
+    let operation_ids: Vec<&str> = listed
+        .iter()
+        .map(|operation| operation.operation_id.as_str())
+        .collect();
+    let mut messages = messages_by_operation(db, tenant_id, &operation_ids)?;
+
+    let mut dead_letters = Vec::new();
+    for operation in listed {
+        let message = match (messages.remove(&operation.operation_id), operation.reason) {
+            (Some(message), _) => message,
+            (None, Reason::Rejected) => MessageWithAttempt::of_expired_export(),
+            // The message is of a kind that only a newer version knows. That version lists it.
+            (None, Reason::Unresolved) => continue,
+        };
+        dead_letters.push(operation.with_message(message));
+    }
+    Ok(dead_letters)
+}
+
+/// The selected operations whose status is `unresolved`, newest first.
+fn unresolved_operations(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    selection: DeadLetterSelection<'_>,
+) -> Result<Vec<ListedOperation>, DbError> {
+    let rows: Vec<(Timestamp, String, Option<OrderId>)> = on_db!(db, conn => {
+        let mut query = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(UNRESOLVED))
             .select((operations::updated_at, operations::operation_id, operations::order_id))
             .into_boxed();
-        if let Some(order_id) = selection.order_id {
-            rows = rows.filter(operations::order_id.eq(order_id));
-        } else {
-            rows = rows.filter(sql::<Bool>(HAS_OWN_CAUSE));
-        }
+
+        // The page of one order shows all its messages. The tenant's list leaves out those that
+        // only wait for a rejected order.
+        query = match selection.order_id {
+            Some(order_id) => query.filter(operations::order_id.eq(order_id)),
+            None => query.filter(sql::<Bool>(HAS_OWN_CAUSE)),
+        };
+
         if let Some(DeadLetterCursor { since, operation_id }) = selection.after {
-            rows = rows.filter(operations::updated_at.lt(since).or(
-                operations::updated_at.eq(since).and(operations::operation_id.lt(operation_id))));
+            let is_older = operations::updated_at.lt(since);
+            let loses_tie = operations::updated_at
+                .eq(since)
+                .and(operations::operation_id.lt(operation_id));
+            query = query.filter(is_older.or(loses_tie));
         }
-        rows.order((operations::updated_at.desc(), operations::operation_id.desc())).limit(selection.limit).load(conn)
+
+        query
+            .order((operations::updated_at.desc(), operations::operation_id.desc()))
+            .limit(selection.limit)
+            .load(conn)
     })?;
-    let found = rows.into_iter().map(|(since, operation_id, order_id)| {
-        // An operation that outlives its command always has an order.
-        Found {
+
+    let mut listed = Vec::new();
+    for (since, operation_id, order_id) in rows {
+        listed.push(ListedOperation {
             since,
             reason: Reason::Unresolved,
             operation_id,
+            // An operation that outlives its command always has an order.
             order_id: order_id.unwrap_or_default(),
-        }
-    });
-    Ok(found.collect())
+        });
+    }
+    Ok(listed)
 }
 
-fn rejected(
+/// The export operation of each selected order that the ERP has rejected, newest first. Orders that
+/// an operator has given up are left out.
+fn rejected_exports(
     db: &mut Db,
     tenant_id: &TenantId,
-    selection: Filter<'_>,
-) -> Result<Vec<Found>, DbError> {
-    let rows: Vec<(db::Timestamp, String, OrderId)> = on_db!(db, conn => {
-        let mut rows = orders::table
+    selection: DeadLetterSelection<'_>,
+) -> Result<Vec<ListedOperation>, DbError> {
+    let rows: Vec<(Timestamp, String, OrderId)> = on_db!(db, conn => {
+        let mut query = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(REJECTED))
             .select((orders::updated_at, orders::operation_id, orders::order_id))
             .into_boxed();
+
         if let Some(order_id) = selection.order_id {
-            rows = rows.filter(orders::order_id.eq(order_id));
+            query = query.filter(orders::order_id.eq(order_id));
         }
+
         if let Some(DeadLetterCursor { since, operation_id }) = selection.after {
-            rows = rows.filter(orders::updated_at.lt(since).or(
-                orders::updated_at.eq(since).and(orders::operation_id.lt(operation_id))));
+            let is_older = orders::updated_at.lt(since);
+            let loses_tie = orders::updated_at.eq(since).and(orders::operation_id.lt(operation_id));
+            query = query.filter(is_older.or(loses_tie));
         }
-        rows.order((orders::updated_at.desc(), orders::operation_id.desc())).limit(selection.limit).load(conn)
+
+        query
+            .order((orders::updated_at.desc(), orders::operation_id.desc()))
+            .limit(selection.limit)
+            .load(conn)
     })?;
-    let found = rows
-        .into_iter()
-        .map(|(since, operation_id, order_id)| Found {
+
+    let mut listed = Vec::new();
+    for (since, operation_id, order_id) in rows {
+        listed.push(ListedOperation {
             since,
             reason: Reason::Rejected,
             operation_id,
             order_id,
         });
-    Ok(found.collect())
+    }
+    Ok(listed)
 }
 
-/// A message's kind, `unknown_since` and `destination_changed`, and its last attempt's outcome,
-/// detail and missing mapping.
-type Message = (
-    Kind,
-    Option<db::Timestamp>,
-    i32,
-    Option<Outcome>,
-    Option<String>,
-    Option<String>,
-);
-
-/// The messages of these operations.
-fn messages(
+/// The message of each of these operations with its last attempt, by operation id. A message of a
+/// kind that this version does not know is left out.
+fn messages_by_operation(
     db: &mut Db,
     tenant_id: &TenantId,
     operation_ids: &[&str],
-) -> Result<HashMap<String, Message>, DbError> {
-    let last_attempt = attempts::tenant_id
+) -> Result<HashMap<String, MessageWithAttempt>, DbError> {
+    // `outbox.attempts` counts a message's attempts, so it is also the number of the last attempt.
+    let is_last_attempt = attempts::tenant_id
         .eq(outbox::tenant_id)
         .and(attempts::message_id.eq(outbox::message_id))
         .and(attempts::number.eq(outbox::attempts));
-    let rows: Vec<(String, Message)> = on_db!(db, conn => outbox::table
-        .left_join(attempts::table.on(last_attempt))
+
+    let rows: Vec<(String, MessageWithAttempt)> = on_db!(db, conn => outbox::table
+        .left_join(attempts::table.on(is_last_attempt))
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))
         .filter(outbox::kind.eq_any(Kind::known()))
@@ -330,44 +382,47 @@ fn messages(
     Ok(rows.into_iter().collect())
 }
 
-impl Found {
-    fn with_message(self, message: Option<Message>) -> DeadLetter {
-        let Found {
-            since,
-            reason,
-            operation_id,
-            order_id,
-        } = self;
-        // A rejected order outlives its idempotency key, but its message is deleted with the key.
-        let (kind, unknown_since, destination_changed, last_outcome, detail, unmapped) = message
-            .unwrap_or_else(|| {
-                let detail =
-                    "the ERP rejected it; its error message expired with the idempotency key";
-                (
-                    Kind::Erp(MessageType::OrderCreated),
-                    None,
-                    0,
-                    Some(Outcome::Rejected),
-                    Some(detail.to_owned()),
-                    None,
-                )
-            });
-        // Only a message that is held back by a failed export is listed without an attempt.
-        let held_back = || "it was not sent, because the ERP does not have its order".to_owned();
-        let detail = detail.unwrap_or_else(held_back);
-        let destination_changed = destination_changed != 0;
-        let unmapped = unmapped.as_deref().and_then(Source::from_text);
+impl MessageWithAttempt {
+    /// Stands in for the export message of a rejected order. That message is deleted together with
+    /// the order's idempotency key, but the order stays in the list.
+    fn of_expired_export() -> MessageWithAttempt {
+        let detail = "the ERP rejected it; its error message expired with the idempotency key";
+        MessageWithAttempt {
+            kind: Kind::Erp(MessageType::OrderCreated),
+            unknown_since: None,
+            destination_changed: 0,
+            outcome: Some(Outcome::Rejected),
+            detail: Some(detail.to_owned()),
+            unmapped: None,
+        }
+    }
+}
+
+impl ListedOperation {
+    /// The values by which the list is sorted.
+    fn position(&self) -> (Timestamp, &str) {
+        (self.since, &self.operation_id)
+    }
+
+    /// Combines the operation and its message into an entry of the list.
+    fn with_message(self, message: MessageWithAttempt) -> DeadLetter {
+        // The detail comes from the last attempt. Only a message that a failed export holds back is
+        // listed without any attempt.
+        let detail = message.detail.unwrap_or_else(|| {
+            "it was not sent, because the ERP does not have its order".to_owned()
+        });
+
         DeadLetter {
-            since,
-            reason,
-            order_id,
-            operation_id,
-            kind,
-            last_outcome,
+            since: self.since,
+            reason: self.reason,
+            order_id: self.order_id,
+            operation_id: self.operation_id,
+            kind: message.kind,
+            last_outcome: message.outcome,
             detail,
-            unknown_since,
-            destination_changed,
-            unmapped,
+            unknown_since: message.unknown_since,
+            destination_changed: message.destination_changed != 0,
+            unmapped: message.unmapped.as_deref().and_then(Source::from_text),
         }
     }
 }

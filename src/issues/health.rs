@@ -1,5 +1,5 @@
-//! The state of everything that a tenant is connected to, for the desk and for notifications. It is
-//! read from what the background work has recorded, without contacting anything.
+//! The state of everything that a tenant is connected to, for the desk and for notifications.
+//! The state is read from what the background work has recorded, without contacting anything.
 
 use std::fmt;
 
@@ -17,7 +17,8 @@ pub enum ConnectionId {
     Outgoing(Destination),
     /// The import of the orders of the shop with this channel.
     Import(String),
-    /// The stock sync of the shop with this channel. Without one, it only reads the ERP.
+    /// The stock sync of the shop with this channel. With an empty channel, the sync only reads
+    /// the ERP.
     Stock(String),
 }
 
@@ -28,12 +29,15 @@ impl ConnectionId {
         match text.split_once(':') {
             Some(("import", channel)) => Some(ConnectionId::Import(channel.to_owned())),
             Some(("stock", channel)) => Some(ConnectionId::Stock(channel.to_owned())),
-            _ => Destination::from_text(text)
-                .map(|destination| ConnectionId::Outgoing(destination.connection())),
+            _ => {
+                let destination = Destination::from_text(text)?;
+                // Refunds have a queue of their own, but they use the ERP's connection.
+                Some(ConnectionId::Outgoing(destination.connection()))
+            }
         }
     }
 
-    /// Its name for operators.
+    /// The connection's name for operators.
     #[must_use]
     pub fn label(&self) -> String {
         match self {
@@ -61,28 +65,31 @@ impl fmt::Display for ConnectionId {
 
 /// The state of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum HealthState {
     /// No error is known.
     Healthy,
-    /// An operator has paused it.
+    /// An operator has paused the connection.
     Paused,
-    /// A stock sync whose ERP or shop is paused.
+    /// The connection is a stock sync whose ERP or shop is paused.
     Waiting,
-    /// Its circuit breaker is open, so nothing is delivered.
+    /// The circuit is open, so nothing is delivered.
     Unavailable,
-    /// Its polls, webhooks or rounds fail.
+    /// The connection's polls, webhooks or stock rounds fail.
     Failing,
-    /// It is not configured, and messages wait for it.
+    /// The connection is not configured, and messages wait for it.
     Missing,
-    /// It is not configured, and nothing needs it.
+    /// The connection is not configured, and nothing needs it.
     NotUsed,
 }
 
-impl State {
+impl HealthState {
     /// Whether something is wrong that nobody intended.
     #[must_use]
     pub fn is_down(self) -> bool {
-        matches!(self, State::Unavailable | State::Failing | State::Missing)
+        matches!(
+            self,
+            HealthState::Unavailable | HealthState::Failing | HealthState::Missing
+        )
     }
 }
 
@@ -91,11 +98,11 @@ impl State {
 pub struct Health {
     /// Which of the tenant's connections this is about.
     pub id: ConnectionId,
-    /// Its connector, such as `odoo`. Empty if it has none.
+    /// The connector, such as `odoo`. Empty if the connection has none.
     pub kind: String,
     /// Derived from what the background work has recorded.
-    pub state: State,
-    /// Since when it has had that state, if known.
+    pub state: HealthState,
+    /// Since when the connection has had that state, if known.
     pub since: Option<Timestamp>,
     /// The messages or events that wait. `None` for a stock sync, which has no queue.
     pub backlog: Option<i64>,
@@ -107,143 +114,13 @@ pub struct Health {
     pub synced_at: Option<Timestamp>,
 }
 
-/// The health of a tenant's connections: the ERP, each shop's, then the mail server.
-pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Health>, DbError> {
-    let connections = connection::all(db, tenant_id)?;
-    let shops = shop::of_tenant(db, tenant_id)?;
-    let mut all = vec![outgoing(db, tenant_id, Destination::Erp, &connections)?];
-    let is_erp_paused = all[0].state == State::Paused;
-    for shop in &shops {
-        all.push(import(db, shop)?);
-    }
-    for destination in
-        connection::listed_destinations(&connections).filter(|destination| destination.is_shop())
-    {
-        all.push(outgoing(db, tenant_id, destination, &connections)?);
-    }
-    for sync in stock_syncs::of_tenant(db, tenant_id)? {
-        let is_shop_paused = shops
-            .iter()
-            .any(|shop| shop.channel == sync.channel && shop.paused_at.is_some());
-        all.push(stock(sync, is_erp_paused || is_shop_paused));
-    }
-    all.push(outgoing(db, tenant_id, Destination::Mail, &connections)?);
-    Ok(all)
-}
-
-fn outgoing(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    destination: Destination,
-    all: &[Connection],
-) -> Result<Health, DbError> {
-    let backlog = outbox::count_pending(db, tenant_id, destination)?;
-    let unused = Health::new(
-        ConnectionId::Outgoing(destination),
-        State::NotUsed,
-        Some(backlog),
-    );
-    let connection = match all
-        .iter()
-        .find(|connection| connection.destination == destination)
-    {
-        Some(connection) if connection.kind != NO_ERP => connection,
-        None if backlog > 0 => {
-            let since = outbox::oldest_pending(db, tenant_id, destination)?;
-            return Ok(Health {
-                state: State::Missing,
-                since,
-                ..unused
-            });
-        }
-        _ => return Ok(unused),
-    };
-    let last_error = connection
-        .last_error
-        .clone()
-        .map(|error| (error, connection.last_error_at));
-    let (state, since, error) = match connection {
-        Connection {
-            paused_at: Some(since),
-            ..
-        } => (State::Paused, Some(*since), last_error),
-        Connection {
-            paused_until: Some(_),
-            circuit_open_since,
-            pause_reason,
-            last_error_at,
-            ..
-        } => (
-            State::Unavailable,
-            *circuit_open_since,
-            pause_reason.clone().map(|reason| (reason, *last_error_at)),
-        ),
-        Connection {
-            poll_error: Some(error),
-            polled_until,
-            ..
-        } => (State::Failing, *polled_until, Some((error.clone(), None))),
-        _ => (State::Healthy, Some(connection.updated_at), last_error),
-    };
-    let next_attempt_at = connection
-        .paused_until
-        .filter(|_| state == State::Unavailable);
-    Ok(Health {
-        kind: connection.kind.clone(),
-        state,
-        since,
-        error,
-        next_attempt_at,
-        ..unused
-    })
-}
-
-fn import(db: &mut Db, shop: &Shop) -> Result<Health, DbError> {
-    let errors: Vec<&str> = shop.errors().map(|(_, error, _)| error).collect();
-    let (state, since) = match (shop.paused_at, shop.errors().map(|(.., since)| since).min()) {
-        (Some(since), _) => (State::Paused, Some(since)),
-        (None, Some(since)) => (State::Failing, Some(since)),
-        (None, None) => (State::Healthy, None),
-    };
-    Ok(Health {
-        kind: shop.kind.clone(),
-        since,
-        error: (!errors.is_empty()).then(|| (errors.join(" "), None)),
-        ..Health::new(
-            ConnectionId::Import(shop.channel.clone()),
-            state,
-            Some(events::count_pending(db, shop)?),
-        )
-    })
-}
-
-fn stock(sync: StockSync, is_blocked: bool) -> Health {
-    let (state, since) = match sync.paused_at {
-        Some(since) => (State::Paused, Some(since)),
-        None if is_blocked => (State::Waiting, None),
-        None if sync.error.is_some() => (State::Failing, sync.synced_at.max(Some(sync.enabled_at))),
-        None => (State::Healthy, None),
-    };
-    let error = sync
-        .error
-        .filter(|_| state != State::Waiting)
-        .map(|error| (error, None));
-    Health {
-        since,
-        error,
-        synced_at: sync.synced_at,
-        ..Health::new(ConnectionId::Stock(sync.channel), state, None)
-    }
-}
-
 impl Health {
-    /// A connection of which only the state and the backlog are known.
+    /// The health of a connection of which only the state and the backlog are known.
     #[must_use]
-    pub fn new(id: ConnectionId, state: State, backlog: Option<i64>) -> Health {
-        let kind = String::new();
+    pub fn new(id: ConnectionId, state: HealthState, backlog: Option<i64>) -> Health {
         Health {
             id,
-            kind,
+            kind: String::new(),
             state,
             since: None,
             backlog,
@@ -252,4 +129,189 @@ impl Health {
             synced_at: None,
         }
     }
+}
+
+/// The health of a tenant's connections, in the sequence in which the desk shows them: the ERP, the
+/// imports from shops, the updates to shops, the stock syncs, and the mail server.
+pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Health>, DbError> {
+    let connections = connection::all(db, tenant_id)?;
+    let shops = shop::of_tenant(db, tenant_id)?;
+
+    let erp = of_destination(db, tenant_id, Destination::Erp, &connections)?;
+    let is_erp_paused = erp.state == HealthState::Paused;
+    let mut all = vec![erp];
+
+    for shop in &shops {
+        all.push(of_import(db, shop)?);
+    }
+
+    for destination in connection::listed_destinations(&connections) {
+        if destination.is_shop() {
+            all.push(of_destination(db, tenant_id, destination, &connections)?);
+        }
+    }
+
+    for sync in stock_syncs::of_tenant(db, tenant_id)? {
+        let is_shop_paused = shops
+            .iter()
+            .any(|shop| shop.channel == sync.channel && shop.paused_at.is_some());
+        all.push(of_stock_sync(sync, is_erp_paused || is_shop_paused));
+    }
+
+    let mail = of_destination(db, tenant_id, Destination::Mail, &connections)?;
+    all.push(mail);
+    Ok(all)
+}
+
+/// The health of the deliveries to one destination, whether or not the tenant has a connection to
+/// it. `connections` are all connections of the tenant.
+fn of_destination(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+    connections: &[Connection],
+) -> Result<Health, DbError> {
+    let id = ConnectionId::Outgoing(destination);
+    let backlog = outbox::count_pending(db, tenant_id, destination)?;
+    let configured = connections
+        .iter()
+        .find(|connection| connection.destination == destination);
+
+    // A destination without a connection is a problem only if messages wait for it.
+    let Some(connection) = configured else {
+        if backlog == 0 {
+            return Ok(Health::new(id, HealthState::NotUsed, Some(backlog)));
+        }
+        return Ok(Health {
+            since: outbox::oldest_pending(db, tenant_id, destination)?,
+            ..Health::new(id, HealthState::Missing, Some(backlog))
+        });
+    };
+
+    // An operator has said that nothing is to be sent to this destination.
+    if connection.kind == NO_ERP {
+        return Ok(Health::new(id, HealthState::NotUsed, Some(backlog)));
+    }
+
+    Ok(of_connection(connection, backlog))
+}
+
+/// The health of a configured connection. An operator's pause takes precedence over an open
+/// circuit, and an open circuit over a failing poll.
+fn of_connection(connection: &Connection, backlog: i64) -> Health {
+    let last_error = connection.last_error.clone();
+    let healthy = Health {
+        id: ConnectionId::Outgoing(connection.destination),
+        kind: connection.kind.clone(),
+        state: HealthState::Healthy,
+        since: Some(connection.updated_at),
+        backlog: Some(backlog),
+        // The last error is still shown when the connection has recovered from it.
+        error: last_error.map(|error| (error, connection.last_error_at)),
+        next_attempt_at: None,
+        synced_at: None,
+    };
+
+    if let Some(paused_at) = connection.paused_at {
+        return Health {
+            state: HealthState::Paused,
+            since: Some(paused_at),
+            ..healthy
+        };
+    }
+
+    // `paused_until` and `pause_reason` belong to the circuit breaker, not to an operator's pause.
+    if let Some(circuit_open_until) = connection.paused_until {
+        let reason = connection.pause_reason.clone();
+        return Health {
+            state: HealthState::Unavailable,
+            since: connection.circuit_open_since,
+            error: reason.map(|reason| (reason, connection.last_error_at)),
+            next_attempt_at: Some(circuit_open_until),
+            ..healthy
+        };
+    }
+
+    if let Some(poll_error) = &connection.poll_error {
+        return Health {
+            state: HealthState::Failing,
+            since: connection.polled_until,
+            error: Some((poll_error.clone(), None)),
+            ..healthy
+        };
+    }
+
+    healthy
+}
+
+/// The health of the import of a shop's orders. The import fails if the shop's webhooks fail, if
+/// its poll fails, or both.
+fn of_import(db: &mut Db, shop: &Shop) -> Result<Health, DbError> {
+    let messages: Vec<&str> = shop.errors().map(|(_, message, _)| message).collect();
+    let failing_since = shop.errors().map(|(_, _, since)| since).min();
+
+    let (state, since) = if shop.paused_at.is_some() {
+        (HealthState::Paused, shop.paused_at)
+    } else if failing_since.is_some() {
+        (HealthState::Failing, failing_since)
+    } else {
+        (HealthState::Healthy, None)
+    };
+
+    let error = if messages.is_empty() {
+        None
+    } else {
+        Some((messages.join(" "), None))
+    };
+
+    let id = ConnectionId::Import(shop.channel.clone());
+    let backlog = events::count_pending(db, shop)?;
+    Ok(Health {
+        kind: shop.kind.clone(),
+        since,
+        error,
+        ..Health::new(id, state, Some(backlog))
+    })
+}
+
+/// The health of a stock sync. The sync's own pause takes precedence over a pause of its ERP or its
+/// shop, and either pause over an error.
+fn of_stock_sync(sync: StockSync, is_erp_or_shop_paused: bool) -> Health {
+    let id = ConnectionId::Stock(sync.channel);
+    let healthy = Health {
+        synced_at: sync.synced_at,
+        ..Health::new(id, HealthState::Healthy, None)
+    };
+    let error = sync.error.map(|message| (message, None));
+
+    if let Some(paused_at) = sync.paused_at {
+        return Health {
+            state: HealthState::Paused,
+            since: Some(paused_at),
+            error,
+            ..healthy
+        };
+    }
+
+    // An earlier error is not shown, because the sync cannot work anyway until that pause ends.
+    if is_erp_or_shop_paused {
+        return Health {
+            state: HealthState::Waiting,
+            ..healthy
+        };
+    }
+
+    if error.is_some() {
+        // The sync has failed since its last complete round, or since it was enabled if that is
+        // later.
+        let failing_since = sync.synced_at.max(Some(sync.enabled_at));
+        return Health {
+            state: HealthState::Failing,
+            since: failing_since,
+            error,
+            ..healthy
+        };
+    }
+
+    healthy
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::db::Timestamp;
 use crate::issues::OpenIssue;
 use crate::issues::dead_letters::DeadLetterCode;
-use crate::issues::health::{ConnectionId, Health, State};
+use crate::issues::health::{ConnectionId, Health, HealthState};
 use crate::store::connection::Destination;
 
 /// The most causes that one notification lists.
@@ -80,7 +80,7 @@ pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced
             && !is_consequence(&connection.id, known, facts);
         if needs_notification && announced.down.insert(id.clone()) {
             news.push(outage(connection));
-        } else if connection.state == State::Healthy && announced.down.remove(&id) {
+        } else if connection.state == HealthState::Healthy && announced.down.remove(&id) {
             news.push(recovery(connection));
         }
     }
@@ -145,8 +145,8 @@ type News = (String, String);
 
 fn outage(connection: &Health) -> News {
     let state = match connection.state {
-        State::Unavailable => "unavailable",
-        State::Missing => "not configured",
+        HealthState::Unavailable => "unavailable",
+        HealthState::Missing => "not configured",
         _ => "failing",
     };
     let subject = format!("{}: {state}", connection.id.label());
@@ -161,7 +161,9 @@ fn outage(connection: &Health) -> News {
             .as_ref()
             .map(|(error, _)| format!("Last error: {error}")),
     );
-    if matches!(connection.id, ConnectionId::Outgoing(_)) && connection.state != State::Failing {
+    if matches!(connection.id, ConnectionId::Outgoing(_))
+        && connection.state != HealthState::Failing
+    {
         let backlog = connection.backlog.unwrap_or_default();
         lines.push(format!(
             "Nothing is lost: messages are stored and will be sent. Waiting now: {backlog}."
@@ -245,7 +247,7 @@ mod tests {
     }
 
     /// Each step has the minute, the ERP's state and since when, the issues, and the subject.
-    type Step<'a> = (u64, (State, u64), &'a [u64], Option<&'a str>);
+    type Step<'a> = (u64, (HealthState, u64), &'a [u64], Option<&'a str>);
 
     fn play(steps: &[Step<'_>]) {
         let mut known = Announced::default();
@@ -281,15 +283,25 @@ mod tests {
     #[test]
     fn an_outage_is_announced_once_and_so_is_its_end() {
         play(&[
-            (1, (State::Unavailable, 0), &[], None),
-            (2, (State::Healthy, 2), &[], None),
-            (15, (State::Unavailable, 10), &[], Some("ERP: unavailable")),
-            (60, (State::Unavailable, 10), &[], None),
-            (61, (State::Failing, 10), &[], None),
-            (62, (State::Paused, 62), &[], None),
-            (70, (State::Healthy, 70), &[], Some("ERP: healthy again")),
-            (80, (State::Paused, 71), &[], None),
-            (90, (State::NotUsed, 81), &[], None),
+            (1, (HealthState::Unavailable, 0), &[], None),
+            (2, (HealthState::Healthy, 2), &[], None),
+            (
+                15,
+                (HealthState::Unavailable, 10),
+                &[],
+                Some("ERP: unavailable"),
+            ),
+            (60, (HealthState::Unavailable, 10), &[], None),
+            (61, (HealthState::Failing, 10), &[], None),
+            (62, (HealthState::Paused, 62), &[], None),
+            (
+                70,
+                (HealthState::Healthy, 70),
+                &[],
+                Some("ERP: healthy again"),
+            ),
+            (80, (HealthState::Paused, 71), &[], None),
+            (90, (HealthState::NotUsed, 81), &[], None),
         ]);
     }
 
@@ -297,13 +309,17 @@ mod tests {
     fn a_stock_sync_is_announced_only_if_it_fails_by_itself() {
         let mut known = Announced::default();
         for (erp, subject) in [
-            (State::Unavailable, "ERP: unavailable"),
-            (State::Healthy, "ERP: healthy again"),
-            (State::Healthy, "Stock sync to web: failing"),
+            (HealthState::Unavailable, "ERP: unavailable"),
+            (HealthState::Healthy, "ERP: healthy again"),
+            (HealthState::Healthy, "Stock sync to web: failing"),
         ] {
             let connections = vec![
                 Health::new(ConnectionId::Outgoing(Destination::Erp), erp, Some(0)),
-                Health::new(ConnectionId::Stock("web".to_owned()), State::Failing, None),
+                Health::new(
+                    ConnectionId::Stock("web".to_owned()),
+                    HealthState::Failing,
+                    None,
+                ),
             ];
             let facts = Facts {
                 connections,
@@ -368,14 +384,14 @@ mod tests {
 
     #[test]
     fn only_new_issues_are_news() {
-        let healthy = (State::Healthy, 0);
+        let healthy = (HealthState::Healthy, 0);
         play(&[
             (4, healthy, &[1, 2], None),
             (7, healthy, &[1, 2], Some("2 issues need attention")),
             (30, healthy, &[2], None),
             (
                 40,
-                (State::Unavailable, 31),
+                (HealthState::Unavailable, 31),
                 &[2, 31],
                 Some("ERP: unavailable; 2 issues need attention"),
             ),

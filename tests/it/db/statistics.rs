@@ -68,7 +68,7 @@ fn small_lookups_do_not_scan_the_tenant() {
         drop(order_service::outbox::backlog(db))
     });
     by("issues_open", &|db| {
-        drop(issues::stored::oldest(db, &"acme".into(), 1_000))
+        drop(issues::entries::oldest(db, &"acme".into(), 1_000))
     });
     let key = OrderKey::new(&"acme".into(), "shop", "1");
     by("issues_of_order", &|db| drop(issues::of_order(db, &key)));

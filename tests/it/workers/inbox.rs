@@ -28,7 +28,7 @@ mod webhooks;
 use std::time::Duration;
 
 use order_service::db::LOCK_WAIT;
-use order_service::issues::{Resolution, ShopIssues};
+use order_service::issues::{IssueResolution, ShopIssues};
 use order_service::store::shop::retention;
 use serde_json::{Value, json};
 
@@ -68,7 +68,7 @@ fn has_only(world: &World, code: &str) -> bool {
 /// The texts of all open issues.
 fn text(world: &World) -> String {
     let entries =
-        order_service::issues::stored::list(&mut connect(world.database()), TENANT, None, 100)
+        order_service::issues::entries::list(&mut connect(world.database()), TENANT, None, 100)
             .expect("the database works");
     let text = entries
         .iter()
@@ -80,7 +80,7 @@ fn text(world: &World) -> String {
 }
 
 /// Resolves the open issues that match an SQL condition.
-fn resolve(world: &World, condition: &str, resolution: Resolution) {
+fn resolve(world: &World, condition: &str, resolution: IssueResolution) {
     let mut db = connect(world.database());
     for row in world.rows(&format!(
         "SELECT issue_id FROM issues WHERE state = 'open' AND {condition}"
@@ -100,11 +100,11 @@ fn resolve(world: &World, condition: &str, resolution: Resolution) {
 }
 
 fn close_all(world: &World) {
-    resolve(world, "TRUE", Resolution::Close);
+    resolve(world, "TRUE", IssueResolution::Close);
 }
 
 fn retry_all(world: &World) {
-    resolve(world, "TRUE", Resolution::Retry);
+    resolve(world, "TRUE", IssueResolution::Retry);
 }
 
 /// Removes everything that ever expires.

@@ -1,6 +1,6 @@
 //! An order is one entry in the list of issues. The entry says what to do, and ends with its cause.
 
-use order_service::issues::Resolution;
+use order_service::issues::IssueResolution;
 use serde_json::{Value, json};
 
 use super::{close_all, codes, expire, figure, has, has_only, orders, resolve, text};
@@ -172,7 +172,7 @@ on_either_database! {
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2026-12-24T16:50:00"}))).await;
         assert_eq!(world.count("orders"), 0, "the ERP may have it, entered by hand");
         assert_eq!(codes(&world), ["import_unconfirmed"]);
-        resolve(&world, "TRUE", Resolution::Import);
+        resolve(&world, "TRUE", IssueResolution::Import);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world), codes(&world)), (vec![json!(["64", "accepted", "0"])], Vec::new()));
     }

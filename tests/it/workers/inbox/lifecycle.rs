@@ -1,7 +1,7 @@
 //! What each step in the life of a shop's order leads to.
 
 use chrono::DateTime;
-use order_service::issues::Resolution;
+use order_service::issues::IssueResolution;
 use serde_json::{Value, json};
 
 use super::out_of_order::at;
@@ -164,7 +164,7 @@ on_either_database! {
             send(id, 8, "17.50").await;
         }
         assert_eq!((world.count("payments"), codes(&world).len()), (0, 4));
-        resolve(&world, "external_order_id = '2'", Resolution::Close);
+        resolve(&world, "external_order_id = '2'", IssueResolution::Close);
         world.database().execute("UPDATE outbox SET state = 'waiting', lease_token = NULL");
         send(1, 9, "17.50").await;
         send(2, 9, "18.50").await;
@@ -172,7 +172,7 @@ on_either_database! {
         assert_eq!(orders(&world), [json!(["1", "accepted", "17.5"]), json!(["2", "accepted", "17.5"])]);
         assert_eq!(world.count("payments"), 1);
         assert!(has_only(&world, "payment_due") && text(&world).contains("1.00 EUR"));
-        resolve(&world, "TRUE", Resolution::Close);
+        resolve(&world, "TRUE", IssueResolution::Close);
 
         send(3, 7, "12.50").await;
         send(3, 7, "13.50").await;

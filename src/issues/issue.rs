@@ -1,0 +1,186 @@
+//! An issue: a code, a subject, and the parameters for its text.
+
+use model::order::diff::{self, OrderChange};
+use rust_decimal::Decimal;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::IssueCode;
+use crate::db::Timestamp;
+use crate::money::Currency;
+
+/// The most characters of one parameter. Parameters quote other systems, so they need a limit.
+const MAX_CHARACTERS: usize = 1_000;
+
+/// The most changed values that one issue stores.
+const MAX_CHANGES: usize = 50;
+
+/// The values that an issue's text is rendered from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Params {
+    /// The amount of the payment or refund, an exact decimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub amount: Option<String>,
+    /// The currency of `amount`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub currency: Option<String>,
+    /// When a payment was made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub paid_at: Option<Timestamp>,
+    /// Whether a refund was made before the payment, and so moved no money.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub before_payment: bool,
+    /// What the issue is about: a status, a list of changes, the id of a refund.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The message of the shop, the connector or the rejected command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+    /// The old and new values of a changed order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<OrderChange>,
+    /// The ERP's number of the order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub erp_reference: Option<String>,
+    /// The whole text of an issue migrated from version 0.1, which stored no parameters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+}
+
+/// Something about a shop or an order that needs an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Issue {
+    /// What kind of issue it is.
+    pub code: IssueCode,
+    /// Tells apart the issues of an order that share a code, such as one issue for each refund.
+    pub subject: String,
+    /// The values for the issue's text.
+    pub params: Params,
+}
+
+impl Issue {
+    /// An issue without subject and parameters.
+    #[must_use]
+    pub fn new(code: IssueCode) -> Issue {
+        Issue {
+            code,
+            subject: String::new(),
+            params: Params::default(),
+        }
+    }
+
+    /// The issue of a refund that the shop has deleted, and whose credit note stays in the ERP.
+    #[must_use]
+    pub fn refund_deleted(channel: &str, external_order_id: &str, refund_id: &str) -> Issue {
+        // The suffix gives the deletion another subject than the issues about the refund itself.
+        let deletion_id = format!("{refund_id}/deleted");
+        let subject = refund_subject(channel, external_order_id, &deletion_id);
+
+        Issue::new(IssueCode::RefundDeleted)
+            .subject(&subject)
+            .value(refund_id)
+    }
+
+    /// Whether both are the same issue. Code and subject identify an issue, whatever its parameters
+    /// are.
+    #[must_use]
+    pub fn is(&self, other: &Issue) -> bool {
+        self.code == other.code && self.subject == other.subject
+    }
+
+    /// Sets the subject.
+    #[must_use]
+    pub fn subject(self, subject: &str) -> Issue {
+        Issue {
+            subject: subject.to_owned(),
+            ..self
+        }
+    }
+
+    /// Sets [`Params::value`], truncated if it is long.
+    #[must_use]
+    pub fn value(mut self, value: &str) -> Issue {
+        self.params.value = Some(truncated(value));
+        self
+    }
+
+    /// Sets [`Params::detail`], truncated if it is long.
+    #[must_use]
+    pub fn detail(mut self, detail: &str) -> Issue {
+        self.params.detail = Some(truncated(detail));
+        self
+    }
+
+    /// Sets [`Params::changes`] to the first 50 changes, and [`Params::value`] to a description of
+    /// the changes.
+    #[must_use]
+    pub fn changes(mut self, changes: &[OrderChange]) -> Issue {
+        self.params.changes = changes
+            .iter()
+            .take(MAX_CHANGES)
+            .map(with_truncated_values)
+            .collect();
+
+        self.value(&diff::describe(changes))
+    }
+
+    /// Sets [`Params::paid_at`].
+    #[must_use]
+    pub fn paid_at(mut self, paid_at: Timestamp) -> Issue {
+        self.params.paid_at = Some(paid_at);
+        self
+    }
+
+    /// Sets [`Params::erp_reference`].
+    #[must_use]
+    pub fn erp_reference(mut self, erp_reference: Option<&str>) -> Issue {
+        self.params.erp_reference = erp_reference.map(str::to_owned);
+        self
+    }
+
+    /// Sets [`Params::amount`] and [`Params::currency`]. The amount gets as many decimal places as
+    /// its currency has: 5 euros are stored as `5.00`.
+    #[must_use]
+    pub fn amount(mut self, amount: Decimal, currency: Currency) -> Issue {
+        let decimal_places = currency.minor_digits() as usize;
+        self.params.amount = Some(format!("{amount:.decimal_places$}"));
+        self.params.currency = Some(currency.code().to_owned());
+        self
+    }
+}
+
+/// The subject of the issues about one refund: a digest of the shop's ids.
+///
+/// The format is frozen, because version 0.1 stored only this digest for the refunds that operators
+/// booked by hand.
+#[must_use]
+pub fn refund_subject(channel: &str, external_order_id: &str, refund_id: &str) -> String {
+    let digest = Sha256::digest(format!("{channel}/{external_order_id}/{refund_id}"));
+    format!("dlv_{}", hex::encode(&digest[..16]))
+}
+
+fn truncated(text: &str) -> String {
+    text.chars().take(MAX_CHARACTERS).collect()
+}
+
+fn with_truncated_values(change: &OrderChange) -> OrderChange {
+    OrderChange {
+        old: truncated(&change.old),
+        new: truncated(&change.new),
+        ..change.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_subject_of_a_refund_is_the_one_that_version_0_1_stored() {
+        assert_eq!(
+            refund_subject("woocommerce/sk", "30", "31"),
+            "dlv_ff1c5fb4d3f9cf847623e7a4b6c27d5d"
+        );
+    }
+}

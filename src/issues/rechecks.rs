@@ -1,0 +1,95 @@
+//! Rechecks. A recheck is an event without a snapshot. It makes the inbox evaluate an order again,
+//! and so end the issues whose cause is gone.
+
+use diesel::dsl::exists;
+use diesel::prelude::*;
+
+use super::IssueCode;
+use super::stored::{exists_for, is_open, orders_with};
+use crate::db::schema::{issues, orders};
+use crate::db::{Db, DbError, LOCK_WAIT};
+use crate::id::TenantId;
+use crate::on_db;
+use crate::store::order::OrderRow;
+use crate::store::shop::events::{self, Source, of_order};
+use crate::store::shop::{self, OrderKey, Shop};
+
+/// The most orders that one call of [`changed_orders`] returns.
+const MAX_CHANGED_ORDERS: i64 = 1_000;
+
+/// Queues an event that makes the inbox evaluate an order again. Does nothing if the order's
+/// channel has no shop, because nothing would ever process the event.
+pub(super) fn evaluate_again(db: &mut Db, key: &OrderKey, source: Source) -> Result<(), DbError> {
+    if shop::find(db, &key.tenant_id, &key.channel)?.is_none() {
+        return Ok(());
+    }
+
+    events::enqueue(db, key, source, String::new())
+}
+
+/// Queues a recheck of a shop's order if the order has an issue with this code, open or closed.
+/// Call it when the cause of that issue may be gone.
+pub fn recheck_if(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    code: IssueCode,
+) -> Result<(), DbError> {
+    let Some(key) = OrderKey::of(tenant_id, order) else {
+        return Ok(());
+    };
+    if !exists_for(db, tenant_id, order, code)? {
+        return Ok(());
+    }
+
+    events::enqueue(db, &key, Source::Recheck, String::new())
+}
+
+/// Queues a recheck of every order of a shop that has an open issue.
+pub(crate) fn recheck_shop(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+    for external_order_id in orders_with(db, shop, IssueCode::ALL, i64::MAX)? {
+        let key = shop.order_key(&external_order_id);
+        events::enqueue(db, &key, Source::Recheck, String::new())?;
+    }
+    Ok(())
+}
+
+/// The orders, of all tenants, that have changed in the service since one of their open issues was
+/// last checked. A cancellation at the desk is such a change.
+pub fn changed_orders(db: &mut Db) -> Result<Vec<OrderKey>, DbError> {
+    let now = db.now()?;
+    let order_changed_since_check = orders::table
+        .filter(orders::tenant_id.eq(issues::tenant_id))
+        .filter(orders::channel.eq(issues::channel))
+        .filter(orders::external_order_id.eq(issues::external_order_id))
+        .filter(orders::updated_at.gt(issues::checked_at))
+        // A recheck could not take an order off this list while its change is dated in the future.
+        .filter(orders::updated_at.le(now));
+
+    let changed: Vec<(TenantId, String, String)> = on_db!(db, conn => issues::table
+        .filter(is_open())
+        .filter(exists(order_changed_since_check))
+        .select((issues::tenant_id, issues::channel, issues::external_order_id.assume_not_null()))
+        .distinct()
+        .limit(MAX_CHANGED_ORDERS)
+        .load(conn))?;
+
+    let keys = changed
+        .iter()
+        .map(|(tenant_id, channel, external_order_id)| {
+            OrderKey::new(tenant_id, channel, external_order_id)
+        });
+    Ok(keys.collect())
+}
+
+/// Queues a recheck of one of the [`changed_orders`]. The same transaction marks the order's open
+/// issues as checked, which takes the order off that list.
+pub fn recheck(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
+    db.transaction(LOCK_WAIT, |db| {
+        let open_rows = of_order!(issues, key).filter(is_open());
+        let checked_now = issues::checked_at.eq(db.now()?);
+        on_db!(&mut *db, conn => diesel::update(open_rows).set(checked_now).execute(conn))?;
+
+        evaluate_again(db, key, Source::Recheck)
+    })
+}

@@ -1,0 +1,366 @@
+//! Renders the text of an issue from its code and its parameters. The text is not stored, so it can
+//! be reworded freely.
+
+use super::{Issue, IssueCode};
+
+impl Issue {
+    /// The [main text](Issue::main_text), followed by the [technical one](Issue::technical_text).
+    #[must_use]
+    pub fn text(&self) -> String {
+        let main_text = self.main_text();
+        match self.technical_text() {
+            Some(technical_text) => format!("{main_text} {technical_text}"),
+            None => main_text,
+        }
+    }
+
+    /// Tells the operator what has happened and what to do. The text has up to four parts: what has
+    /// happened, the detail, the advice, and the ERP's number of the sale.
+    #[must_use]
+    pub fn main_text(&self) -> String {
+        // An issue of version 0.1 has its whole text instead of parameters.
+        if let Some(whole_text) = &self.params.text {
+            return whole_text.clone();
+        }
+
+        let (what_happened, advice) = template(self.code);
+        let mut parts = vec![self.fill_in(what_happened)];
+
+        // A detail that is an error message goes into the technical text instead.
+        if let Some(detail) = &self.params.detail
+            && !self.code.quotes_error()
+        {
+            parts.push(as_sentence(detail));
+        }
+
+        parts.push(advice.to_owned());
+
+        if let Some(erp_reference) = &self.params.erp_reference {
+            parts.push(format!("The sale is {erp_reference}."));
+        }
+
+        parts.retain(|part| !part.is_empty());
+        parts.join(" ")
+    }
+
+    /// What an administrator needs beyond the main text: a command to run, or the original error.
+    #[must_use]
+    pub fn technical_text(&self) -> Option<String> {
+        // An issue of version 0.1 has one text, and that is its main text.
+        if self.params.text.is_some() {
+            return None;
+        }
+
+        if let Some(hint) = command_line_hint(self.code) {
+            return Some(as_sentence(hint));
+        }
+
+        if !self.code.quotes_error() {
+            return None;
+        }
+        self.params.detail.as_deref().map(as_sentence)
+    }
+
+    /// Replaces the placeholders of a template. `{amount}` becomes " (5.00 EUR)", or nothing if the
+    /// issue has no amount. `{value}` becomes the value, or "?" if the issue has none.
+    fn fill_in(&self, template: &str) -> String {
+        let amount = match (&self.params.amount, &self.params.currency) {
+            (Some(amount), Some(currency)) => format!(" ({amount} {currency})"),
+            _ => String::new(),
+        };
+        let value = self.params.value.as_deref().unwrap_or("?");
+
+        template
+            .replace("{amount}", &amount)
+            .replace("{value}", value)
+    }
+}
+
+/// Gives a text a capital first letter and, unless it is a question, exactly one full stop: "it is
+/// too high" becomes "It is too high."
+fn as_sentence(text: &str) -> String {
+    let mut characters = text.trim_end_matches('.').chars();
+    let capital = match characters.next() {
+        Some(first) => first.to_uppercase().to_string(),
+        None => String::new(),
+    };
+    let rest = characters.as_str();
+
+    let is_question = rest.ends_with('?');
+    let full_stop = if is_question { "" } else { "." };
+    format!("{capital}{rest}{full_stop}")
+}
+
+/// The command that helps an administrator with an issue. Few codes have one.
+fn command_line_hint(code: IssueCode) -> Option<&'static str> {
+    match code {
+        IssueCode::ShopKeyRevoked => Some("Run 'shop set' to issue a new key"),
+        IssueCode::UnknownStatus => {
+            Some("To always import this status, add it to 'bought' with 'shop set --settings'")
+        }
+        IssueCode::StockUnknown => Some("'stock preview' lists them all"),
+        _ => None,
+    }
+}
+
+/// The two fixed parts of a code's main text: what has happened, and the advice. Only the first
+/// part may have [placeholders](Issue::fill_in). A part is empty where the issue's detail says it.
+fn template(code: IssueCode) -> (&'static str, &'static str) {
+    use IssueCode as C;
+
+    const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to return them.";
+    const IMPORT: &str = "If the order is to be delivered, import it.";
+    const BOOK_PAYMENT: &str = "Book the payment in the ERP by hand, unless the ERP has it.";
+    const CHANGE_BY_HAND: &str = "Change it in the ERP by hand, or cancel it here.";
+
+    match code {
+        C::InternalError => (
+            "Internal error (trace {value}). It will be retried automatically.",
+            "Enter nothing in the ERP by hand: it would arrive twice. Done discards the webhook.",
+        ),
+        C::ShopKeyRevoked => (
+            "The shop's key was revoked. Have an administrator issue a new one.",
+            "Enter nothing in the ERP by hand: it would arrive twice.",
+        ),
+        C::EventUnreadable => (
+            "The shop sent something that is not an order.",
+            "Have an administrator check its webhooks.",
+        ),
+        C::StaleSnapshot => (
+            "The shop sent {value} that a newer version of the order lacks. Was its clock put \
+             back?",
+            "Check the order in the shop and save it again.",
+        ),
+        C::OrderIdReused => (
+            "The shop has given the id of an imported order to another order (status '{value}'). \
+             Was the shop restored from a backup?",
+            "Nothing about this id is sent to the ERP any more. To deliver the new order, create \
+             it again in the shop.",
+        ),
+        C::OrderUnreadable => (
+            "The shop's order cannot be read.",
+            "Correct and save it in the shop.",
+        ),
+        C::OrderIncomplete => (
+            "The shop sent the order without its details.",
+            "Check it in the shop, and save it again.",
+        ),
+        C::ImportRejected => (
+            "The order could not be imported.",
+            "Correct it in the shop, or the setting that is named.",
+        ),
+        C::UnknownStatus => (
+            "The order has the custom status '{value}'. Was it purchased?",
+            "If so, import it. If not, choose Done.",
+        ),
+        C::PurchaseDateUnknown => (
+            "The checkout began before the first day of imports, and the purchase date is unknown.",
+            IMPORT,
+        ),
+        C::PurchaseBackdated => (
+            "The shop reports a new purchase, but dates it before the first day of imports. Is its \
+             clock behind?",
+            IMPORT,
+        ),
+        C::DeletedBeforeImport => (
+            "The order was purchased, and the shop deleted it before it was imported.",
+            "If it is to be delivered, restore it in the shop or create it again.",
+        ),
+        C::MissingAfterRestore => (
+            "The shop has cancelled, refunded or deleted this order, and the restored backup does \
+             not contain it.",
+            "If the ERP has it, cancel it or write the credit note there.",
+        ),
+        C::ImportUnconfirmed => (
+            "The order (now '{value}') was not imported, because an operator closed its issue. \
+             Does the ERP have it?",
+            "If not, import it. If it was entered by hand, make any change there too, and choose \
+             Done.",
+        ),
+        C::OrderChanged => ("The shop has changed the order: {value}.", CHANGE_BY_HAND),
+        C::ChangeConflict => (
+            "The shop has changed the order: {value}. It was also corrected here.",
+            CHANGE_BY_HAND,
+        ),
+        C::ChangeReverted => (
+            "The shop has reverted its change of the order.",
+            "Revert it in the ERP by hand, too.",
+        ),
+        C::ChangeRejected => (
+            "The ERP did not apply a change: {value}.",
+            "Make it in the ERP by hand.",
+        ),
+        C::OrderDeleted => (
+            "The shop has deleted the order, which is still being delivered.",
+            "To stop the delivery, cancel it here.",
+        ),
+        C::OrderReopened => (
+            "The order is active in the shop again, but cancelled here.",
+            "If it is to be delivered, create a new order in the shop. If not, return any payment.",
+        ),
+        C::ReopenWaiting => (
+            "The order is active in the shop again, and is not reopened yet.",
+            "",
+        ),
+        C::PaymentFailed => (
+            "The payment has failed in the shop, and the order is still being delivered.",
+            "Check the payment. To stop the goods, cancel the order in the shop.",
+        ),
+        C::RefundedGoodsOpen => (
+            "The shop has refunded goods that have not shipped, and the ERP still has them on the \
+             delivery.",
+            "Remove them from the delivery, and make sure that they are credited only once.",
+        ),
+        C::CancelRejected => (
+            "The order was called off, but it could not be cancelled.",
+            "Reverse any invoice, and cancel the sale.",
+        ),
+        C::RefundedButShipped => (
+            "The order is refunded in the shop, and goods have been shipped.",
+            STOP_THE_GOODS,
+        ),
+        C::RefundedExceptGiftCard => (
+            "The shop has refunded all but what a gift card paid.",
+            "To stop the delivery, cancel the order here.",
+        ),
+        C::PaymentAwaitingOrder => (
+            "The order is paid in the shop{amount}, but the ERP rejected the order.",
+            "Resolve the order; the payment follows.",
+        ),
+        C::PaymentAwaitingRefund => (
+            "The order is paid in the shop, and the amount depends on the date of a refund.",
+            "The payment follows when the shop responds.",
+        ),
+        C::PaymentMismatch => (
+            "The order is paid in the shop{amount}, with more than its total here or in another \
+             currency.",
+            BOOK_PAYMENT,
+        ),
+        C::PaymentNotSent => (
+            "The order is paid in the shop{amount}, but the payment was not sent.",
+            BOOK_PAYMENT,
+        ),
+        C::RefundAwaitingDetails => (
+            "The shop has a refund{amount}, but its lines cannot be fetched.",
+            "This is retried automatically. Choose Done only if you write the credit note \
+             yourself.",
+        ),
+        C::RefundNotSent => (
+            "The shop has a refund{amount} that was not sent.",
+            "Make sure that the ERP has a credit note for it.",
+        ),
+        C::RefundsUnreadable => (
+            "The shop has {value} refunds of this order: too many, or one is unreadable.",
+            "Make sure that the ERP has a credit note for each.",
+        ),
+        C::RefundsHidden => (
+            "The order is refunded and in the shop's trash, where refunds are hidden.",
+            "Restore it in the shop, so that the ERP gets the credit notes.",
+        ),
+        C::RefundMissing => (
+            "The order no longer lists a refund that was sent, and the shop cannot confirm that it \
+             was deleted.",
+            "This is retried automatically.",
+        ),
+        C::RefundDeleted => (
+            "The shop has deleted its refund {value}.",
+            "Delete the credit note in the ERP. If the refund still waits at the desk, give it up \
+             there.",
+        ),
+        C::PaidNotRefunded => (
+            "The customer has paid for something that is not delivered{amount}.",
+            "",
+        ),
+        C::PaymentDue => (
+            "The order was raised after its payment, and the rest is unpaid{amount}.",
+            "Collect it and record it on the order's page, or take the change back. Done lets the \
+             order ship unpaid.",
+        ),
+        C::GoodsStopped => (
+            "The order may not ship: {value}.",
+            "Resume it in the shop if it is to be delivered, or cancel it.",
+        ),
+        C::GoodsReturned => (
+            "The ERP has received the return {value}.",
+            "Refund those goods in the shop, or send a replacement.",
+        ),
+        C::SaleMissing => (
+            "The ERP does not show a sale for this order. It was deleted, or lost in a restore.",
+            "If it has yet to ship, have an administrator export it again, or cancel it. If it is \
+             cancelled, reverse any invoice. Then, or if the sale was entered by hand, accept \
+             this.",
+        ),
+        C::ReopenedInErp => (
+            "The order is cancelled, but its sale is active in the ERP.",
+            "Reopen the order in the shop, or cancel the sale again.",
+        ),
+        C::CancelledAfterShipping => (
+            "The sale is cancelled in the ERP, but goods have been shipped.",
+            "Refund in the shop what the customer does not keep.",
+        ),
+        C::DeliveryDiffers => ("", ""),
+        C::ShortDelivery => (
+            "The ERP has not shipped {value}, and has no delivery for it.",
+            "",
+        ),
+        C::ExcessDelivery => (
+            "The ERP delivers {value} more than the customer is to get.",
+            "",
+        ),
+        C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
+        C::PaymentDiffers => ("A payment in the ERP differs from the order.", ""),
+        C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
+        C::ParcelNotRecorded => (
+            "The parcel {value} did not reach the shop.",
+            "Enter it in the shop by hand.",
+        ),
+        C::StockUnknown => (
+            "The stock of some products is not synced ({value} in all).",
+            "Correct their SKUs, or switch off their stock management in the shop.",
+        ),
+        C::StockRejected => (
+            "The shop does not show the new stock of some products ({value} in all).",
+            "Check that the shop manages their stock, that no plugin sets it, and that no cache \
+             serves the API. Each round tries again.",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_and_errors_are_not_in_the_main_text() {
+        for &code in IssueCode::ALL {
+            let text = Issue::new(code).main_text();
+            assert!(
+                !["--", "'shop ", "'erp ", "'stock "]
+                    .iter()
+                    .any(|command| text.contains(command)),
+                "{text}"
+            );
+        }
+        let issue = Issue::new(IssueCode::ChangeRejected)
+            .value("a new line")
+            .detail("psycopg2 error");
+        assert_eq!(
+            issue.main_text(),
+            "The ERP did not apply a change: a new line. Make it in the ERP by hand."
+        );
+        assert_eq!(issue.technical_text().unwrap(), "Psycopg2 error.");
+    }
+
+    #[test]
+    fn a_text_is_rendered_from_code_and_parameters() {
+        let euro = crate::money::Currency::from_code("EUR").unwrap();
+        let issue = Issue::new(IssueCode::RefundNotSent)
+            .amount(5.into(), euro)
+            .detail("it is too high");
+        assert_eq!(
+            issue.text(),
+            "The shop has a refund (5.00 EUR) that was not sent. It is too high. Make sure that the \
+             ERP has a credit note for it."
+        );
+    }
+}
