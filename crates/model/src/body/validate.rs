@@ -101,7 +101,7 @@ impl Walk<'_> {
                 self.violation(code::UNKNOWN_MEMBER, "Unknown field with a very long name.");
             } else {
                 self.within(name, |walk| {
-                    walk.violation(code::UNKNOWN_MEMBER, message.as_str())
+                    walk.violation(code::UNKNOWN_MEMBER, message.as_str());
                 });
             }
         }
@@ -235,7 +235,7 @@ impl Walk<'_> {
                 self.violation(code::TOO_SMALL, "This must be greater than 0.");
             }
             (Err(DecimalError::TooSmall), _) => {
-                self.violation(code::TOO_SMALL, "This must not be negative.")
+                self.violation(code::TOO_SMALL, "This must not be negative.");
             }
         }
     }

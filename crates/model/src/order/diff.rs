@@ -195,7 +195,7 @@ fn is_same_line(one: &OrderLine, other: &OrderLine) -> bool {
 fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<OrderChange> {
     let mut changes = Vec::new();
     let mut add = |field, value: fn(&OrderLine) -> String| {
-        changes.push(of_line(field, new, [old, new].map(value)))
+        changes.push(of_line(field, new, [old, new].map(value)));
     };
     if old.qty != new.qty {
         add(ChangedField::Quantity, quantity);
