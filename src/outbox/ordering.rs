@@ -36,12 +36,30 @@ struct OpenMessage {
 }
 
 impl OpenMessage {
-    /// A rejected payment or refund needs an operator, but blocks nothing: the ERP certainly does
-    /// not have it.
+    fn is(&self, message_type: MessageType) -> bool {
+        self.kind == message_type.as_str()
+    }
+
+    /// Whether this is a payment that is no longer retried, and so waits for an operator.
+    fn is_dead_letter_payment(&self) -> bool {
+        self.is(MessageType::PaymentReceived) && self.state == State::DeadLetter
+    }
+
+    /// Whether this is a payment or a refund that the ERP has rejected. It needs an operator, but
+    /// blocks no other message, because the ERP certainly does not have it.
     fn is_rejected_money(&self) -> bool {
-        MessageType::from_text(&self.kind)
-            .is_some_and(|kind| kind == MessageType::PaymentReceived || kind.is_refund())
-            && (self.state, self.last_outcome) == (State::DeadLetter, Some(Outcome::Rejected))
+        let is_refund = MessageType::from_text(&self.kind).is_some_and(MessageType::is_refund);
+        let is_money = self.is(MessageType::PaymentReceived) || is_refund;
+        let is_rejected =
+            self.state == State::DeadLetter && self.last_outcome == Some(Outcome::Rejected);
+
+        is_money && is_rejected
+    }
+
+    /// Whether this message lets the order's later messages go first. A bookkeeping message does,
+    /// unless it is being sent: if it keeps failing, it must not hold up a refund that stops goods.
+    fn goes_last(&self) -> bool {
+        self.is(MessageType::OrderSettled) && self.state != State::Leased
     }
 }
 
@@ -53,6 +71,8 @@ pub(crate) fn next(
     order_ids: &[&OrderId],
 ) -> Result<Vec<String>, DbError> {
     let mut open = open_messages(db, tenant_id, destination, order_ids)?;
+
+    // Refunds have a queue of their own, but depend on what the ERP has received in the other one.
     if destination == Destination::Refunds && !open.is_empty() {
         let active = active_orders(db, tenant_id, order_ids)?;
         let busy = busy_orders(db, tenant_id, order_ids)?;
@@ -60,22 +80,31 @@ pub(crate) fn next(
             active.contains(&message.order_id) && !busy.contains(&message.order_id)
         });
     }
-    let cancels_pass = by_order(&open).any(|order| cancel_behind_payments(order).is_some())
-        && cancel_may_overtake_payment(db, tenant_id)?;
-    let next = by_order(&open).flat_map(|order| deliverable(order, cancels_pass));
+
+    // Finding out what the ERP allows takes a query, so it is done only if the answer matters.
+    let has_cancellation_behind_payments = by_order(&open)
+        .filter_map(first_behind_payments)
+        .any(|message| message.is(MessageType::OrderCancelled));
+    let cancellations_overtake =
+        has_cancellation_behind_payments && cancel_may_overtake_payment(db, tenant_id)?;
+
+    let next = by_order(&open).flat_map(|messages| deliverable(messages, cancellations_overtake));
     Ok(next.map(|message| message.message_id.clone()).collect())
 }
 
+/// Whether the tenant's ERP is of a kind that lets a cancellation overtake any payment.
 fn cancel_may_overtake_payment(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let Some(connection) = connection::find(db, tenant_id, Destination::Erp)? else {
         return Ok(false);
     };
+
     Ok(connectors::drivers()
         .iter()
         .any(|driver| driver.name() == connection.kind && driver.cancel_may_overtake_payment()))
 }
 
-/// The open messages of these orders, sorted by order and position.
+/// The messages of these orders that are still to be delivered to a destination. They are grouped
+/// by order, and within an order in the sequence in which they are sent.
 fn open_messages(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -91,37 +120,38 @@ fn open_messages(
         .order((outbox::order_id, outbox::position, outbox::message_id))
         .select(OpenMessage::as_select()))
         .load(conn))?;
+
     found.retain(|message| !message.is_rejected_money());
-    // A settlement that keeps failing must not hold up a refund, which may stop goods.
-    for order in found.chunk_by_mut(|one, other| one.order_id == other.order_id) {
-        order.sort_by_key(|message| {
-            message.kind == MessageType::OrderSettled.as_str() && message.state != State::Leased
-        });
+
+    // The sort is stable, so the other messages of an order keep their positions.
+    for messages in found.chunk_by_mut(|one, other| one.order_id == other.order_id) {
+        messages.sort_by_key(OpenMessage::goes_last);
     }
+
     Ok(found)
 }
 
+/// Splits the result of [`open_messages`] into one slice for each order.
 fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
     open.chunk_by(|one, other| one.order_id == other.order_id)
 }
 
-/// The orders whose export or payment is still open. An ERP may reject a refund of money that it
-/// has not received. A payment that needs an operator does not block a refund.
+/// The orders that still have a message on its way to the ERP, such as their export or a payment.
+/// Their refunds wait, because an ERP may reject a refund of money that it has not received.
+///
+/// An order is not busy if its first open message is a payment that waits for an operator.
 fn busy_orders(
     db: &mut Db,
     tenant_id: &TenantId,
     order_ids: &[&OrderId],
 ) -> Result<Vec<OrderId>, DbError> {
     let open = open_messages(db, tenant_id, Destination::Erp, order_ids)?;
-    let first = by_order(&open).filter_map(<[OpenMessage]>::first);
-    Ok(first
-        .filter(|first| !is_parked_payment(first))
+
+    let first_messages = by_order(&open).filter_map(|messages| messages.first());
+    Ok(first_messages
+        .filter(|first| !first.is_dead_letter_payment())
         .map(|first| first.order_id.clone())
         .collect())
-}
-
-fn is_parked_payment(message: &OpenMessage) -> bool {
-    message.kind == MessageType::PaymentReceived.as_str() && message.state == State::DeadLetter
 }
 
 /// The orders that are neither rejected nor being cancelled. Refunds of the others wait.
@@ -166,10 +196,12 @@ pub fn make_next_due(
     if order_ids.is_empty() {
         return Ok(());
     }
+
     let next = next(db, tenant_id, destination, order_ids)?;
     if next.is_empty() {
         return Ok(());
     }
+
     on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(next))
@@ -180,40 +212,50 @@ pub fn make_next_due(
     Ok(())
 }
 
-/// The messages of one order that may be sent: the first open one, and any that is already leased,
-/// so that its lease can be taken over. Only payments are overtaken, because uncertainty about money
-/// must not let goods ship: by an amendment or a cancellation if the first payment needs an
-/// operator, and with `cancels_pass` by a cancellation at any time.
-fn deliverable(order: &[OpenMessage], cancels_pass: bool) -> impl Iterator<Item = &OpenMessage> {
-    let cancel = cancel_behind_payments(order)
-        .filter(|_| cancels_pass || order.first().is_some_and(is_parked_payment));
-    let leased = order
+/// Those of one order's open messages that may be sent now. A message can be listed twice.
+fn deliverable(messages: &[OpenMessage], cancellations_overtake: bool) -> Vec<&OpenMessage> {
+    let mut deliverable = Vec::new();
+    deliverable.extend(messages.first());
+    deliverable.extend(overtaking_message(messages, cancellations_overtake));
+
+    // A leased message is already on its way. It is listed so that its lease can be taken over.
+    let leased = messages
         .iter()
         .filter(|message| message.state == State::Leased);
-    let amendment = order
-        .iter()
-        .find(|message| message.kind != MessageType::PaymentReceived.as_str())
-        .filter(|message| {
-            message.kind == MessageType::OrderAmended.as_str()
-                && order.first().is_some_and(is_parked_payment)
-        });
-    order
-        .first()
-        .into_iter()
-        .chain(cancel)
-        .chain(amendment)
-        .chain(leased)
+    deliverable.extend(leased);
+
+    deliverable
 }
 
-/// The order's cancellation, if only payments precede it.
-fn cancel_behind_payments(order: &[OpenMessage]) -> Option<&OpenMessage> {
-    let payments = order
+/// The message that may overtake the payments at the head of an order's open messages, if any.
+///
+/// Uncertainty about money must not let the wrong goods ship. So an amendment or a cancellation
+/// overtakes the payments if the first of them waits for an operator. With
+/// `cancellations_overtake`, which depends on the ERP, a cancellation overtakes them at any time.
+fn overtaking_message(
+    messages: &[OpenMessage],
+    cancellations_overtake: bool,
+) -> Option<&OpenMessage> {
+    let candidate = first_behind_payments(messages)?;
+    let payment_needs_operator = messages.first()?.is_dead_letter_payment();
+
+    let may_overtake = if candidate.is(MessageType::OrderCancelled) {
+        payment_needs_operator || cancellations_overtake
+    } else {
+        payment_needs_operator && candidate.is(MessageType::OrderAmended)
+    };
+    may_overtake.then_some(candidate)
+}
+
+/// If an order's open messages begin with one or more payments, the first message after those.
+fn first_behind_payments(messages: &[OpenMessage]) -> Option<&OpenMessage> {
+    if !messages.first()?.is(MessageType::PaymentReceived) {
+        return None;
+    }
+
+    messages
         .iter()
-        .take_while(|message| message.kind == MessageType::PaymentReceived.as_str())
-        .count();
-    order
-        .get(payments)
-        .filter(|message| payments > 0 && message.kind == MessageType::OrderCancelled.as_str())
+        .find(|message| !message.is(MessageType::PaymentReceived))
 }
 
 /// The total payload size of an order's refund messages, in bytes.

@@ -60,7 +60,7 @@ use lease::LeasePolicy;
 use policy::DeliveryPolicy;
 use record::{Committed, Mode};
 use report::{FinishedAttempt, Next, Report, Uncertainty};
-pub use retry::Plan;
+pub use retry::RetryPlan;
 
 /// Attempts that finish within this time of each other are recorded together. It is about the
 /// duration of one commit.

@@ -61,6 +61,7 @@ enum Signal {
 }
 
 impl CircuitBreaker {
+    /// The breaker with these stored values, in the state that they mean at `now`.
     fn new(failures: i32, open_until: Option<Timestamp>, now: Timestamp) -> CircuitBreaker {
         let state = if open_until.is_some_and(|until| until > now) {
             BreakerState::Open
@@ -80,6 +81,7 @@ impl CircuitBreaker {
         CircuitBreaker::new(connection.failures, connection.paused_until, now)
     }
 
+    /// The breaker after an attempt that gave this signal.
     fn after(
         self,
         signal: Signal,
@@ -88,67 +90,121 @@ impl CircuitBreaker {
         jitter: Jitter,
         now: Timestamp,
     ) -> Self {
+        let is_open = self.state == BreakerState::Open;
         let has_tripped = self.failures >= THRESHOLD;
-        let open_until = self.open_until.filter(|_| self.state == BreakerState::Open);
-        let next = self.failures.saturating_add(1);
-        let failures = match signal {
-            // A response to a request that was already in flight does not cancel `Retry-After`.
-            Signal::Responded if self.state == BreakerState::Open && !has_tripped => return self,
-            Signal::Responded => return CircuitBreaker::new(0, None, now),
-            Signal::Throttled(delay) => {
-                return CircuitBreaker::new(self.failures, open_until.max(Some(now + delay)), now);
+
+        // A new delay can only extend one that is still running.
+        let running_until = if is_open { self.open_until } else { None };
+
+        if signal == Signal::Responded {
+            // A breaker that is open without having tripped obeys a `Retry-After`. The response to
+            // a request that was already in flight does not cancel that.
+            if is_open && !has_tripped {
+                return self;
             }
-            // The request was in flight when the breaker opened, so its failure is not news.
-            _ if has_tripped && !is_probe => return self,
-            // One message that keeps failing alone must not block the others.
-            Signal::FailedAgain if self.failures <= 1 => self.failures,
-            Signal::Failed | Signal::FailedAgain => next.min(MAX_CHEAP_FAILURES),
-            Signal::Misconfigured => next.clamp(THRESHOLD, MAX_CHEAP_FAILURES),
-            Signal::NeedsOperator => next,
-            Signal::Unauthorized => next.max(THRESHOLD),
-        };
-        let doublings = u32::try_from(failures - THRESHOLD).ok();
-        let probe_at = doublings.map(|doublings| now + policy.probe_backoff(doublings + 1, jitter));
-        CircuitBreaker::new(failures, open_until.max(probe_at), now)
+            return CircuitBreaker::new(0, None, now);
+        }
+
+        // A `Retry-After` opens the breaker for that time, and does not count as a failure.
+        if let Signal::Throttled(delay) = signal {
+            let open_until = running_until.max(Some(now + delay));
+            return CircuitBreaker::new(self.failures, open_until, now);
+        }
+
+        // A tripped breaker sends only probes. Any other request was already in flight when the
+        // breaker tripped, so its failure is no news.
+        if has_tripped && !is_probe {
+            return self;
+        }
+
+        let failures = signal.count_failure(self.failures);
+        if failures < THRESHOLD {
+            return CircuitBreaker::new(failures, running_until, now);
+        }
+
+        // The fifth failure gets the shortest delay, and each further one doubles it.
+        let failures_since_tripping = (failures - THRESHOLD + 1).unsigned_abs();
+        let probe_at = now + policy.probe_backoff(failures_since_tripping, jitter);
+        CircuitBreaker::new(failures, running_until.max(Some(probe_at)), now)
     }
 }
 
 impl Signal {
-    /// `None` if the attempt says nothing about this connection.
+    /// What an attempt says about its connection. `None` if it says nothing.
     fn of(
         attempt: &FinishedAttempt,
         connection: &Connection,
         policy: &DeliveryPolicy,
     ) -> Option<Signal> {
         let FinishedAttempt { leased, report } = attempt;
+
         let used_old_settings = leased.connection_created_at != connection.created_at;
-        if used_old_settings || connection.kind == NO_ERP || attempt.is_denied_refund() {
+        if used_old_settings || connection.kind == NO_ERP {
             return None;
         }
+
+        // Perhaps only the permission for credit notes is missing, so orders must keep flowing.
+        if attempt.is_denied_refund() {
+            return None;
+        }
+
         let Err(failure) = &report.result else {
             return Some(Signal::Responded);
         };
-        Some(match (failure.kind(), report.next) {
-            // A working lookup proves little: an ERP with a full disk can still read.
-            (_, Next::LookupAgain | Next::ConfirmRejection) => return None,
-            // An earlier unknown outcome goes to an operator without any request.
-            (_, Next::Operator) if leased.unknown_since.is_some() => return None,
-            (_, Next::Operator) => Signal::NeedsOperator,
-            (FailureKind::Rejected | FailureKind::Conflict, _) => Signal::Responded,
-            (FailureKind::Misconfigured, _) if matches!(failure, Failure::Unauthorized(_)) => {
+
+        match report.next {
+            // The message only waits for its settle window. That a lookup has worked proves little:
+            // an ERP with a full disk can still read.
+            Next::LookupAgain | Next::ConfirmRejection => return None,
+            // The outcome was unknown before, so the message went to an operator without a request.
+            Next::Operator if leased.unknown_since.is_some() => return None,
+            Next::Operator => return Some(Signal::NeedsOperator),
+            Next::Backoff | Next::SlowBackoff => {}
+        }
+
+        let signal = match failure.kind() {
+            FailureKind::Rejected | FailureKind::Conflict => Signal::Responded,
+
+            FailureKind::Misconfigured if matches!(failure, Failure::Unauthorized(_)) => {
                 Signal::Unauthorized
             }
-            (FailureKind::Misconfigured, _) => Signal::Misconfigured,
+            FailureKind::Misconfigured => Signal::Misconfigured,
+
             // Some orders crash the ERP every time, and must not block the others.
-            (FailureKind::NotSent, _) if matches!(failure, Failure::Crashed(_)) => {
-                Signal::Responded
-            }
-            (FailureKind::NotSent, _) => report
-                .retry_after(&policy.retry)
-                .map_or(Signal::Failed, Signal::Throttled),
-            (FailureKind::Unknown, _) if leased.failing_since.is_some() => Signal::FailedAgain,
-            (FailureKind::Unknown, _) => Signal::Failed,
-        })
+            FailureKind::NotSent if matches!(failure, Failure::Crashed(_)) => Signal::Responded,
+            FailureKind::NotSent => match report.retry_after(&policy.retry) {
+                Some(delay) => Signal::Throttled(delay),
+                None => Signal::Failed,
+            },
+
+            FailureKind::Unknown if leased.failing_since.is_some() => Signal::FailedAgain,
+            FailureKind::Unknown => Signal::Failed,
+        };
+        Some(signal)
+    }
+
+    /// Returns the connection's number of consecutive failures after this signal. That number
+    /// decides whether the breaker trips, and how long it then waits.
+    fn count_failure(self, failures: i32) -> i32 {
+        let one_more = failures.saturating_add(1);
+
+        match self {
+            // These signals are no failures.
+            Signal::Responded | Signal::Throttled(_) => failures,
+
+            // One message that keeps failing alone must not trip the breaker for the others.
+            Signal::FailedAgain if failures <= 1 => failures,
+
+            // After these, a probe costs nothing, so the count is limited and the delay stays
+            // short. A wrong setting trips the breaker at once.
+            Signal::Failed | Signal::FailedAgain => one_more.min(MAX_CHEAP_FAILURES),
+            Signal::Misconfigured => one_more.clamp(THRESHOLD, MAX_CHEAP_FAILURES),
+
+            // After these, a probe may make work for an operator or lock an account, so the delay
+            // keeps growing. Wrong credentials trip the breaker at once.
+            Signal::NeedsOperator => one_more,
+            Signal::Unauthorized => one_more.max(THRESHOLD),
+        }
     }
 }
 
@@ -162,51 +218,85 @@ pub(super) fn update(
     now: Timestamp,
 ) -> Result<Connection, DbError> {
     let mut connection = stored.clone();
+
     for attempt in attempts {
         let Some(signal) = Signal::of(attempt, &connection, policy) else {
             continue;
         };
+        let result = &attempt.report.result;
+
+        let is_probe = attempt.leased.is_probe;
         let before = CircuitBreaker::of(&connection, now);
-        let after = before.after(
-            signal,
-            attempt.leased.is_probe,
-            policy,
-            Jitter::random()?,
-            now,
-        );
-        (connection.failures, connection.paused_until) = (after.failures, after.open_until);
-        if after.open_until.is_none() || after.open_until != before.open_until {
-            let cause = after.open_until.map(|_| &attempt.report.result);
-            connection.pause_outcome = cause.map(Outcome::of);
-            connection.pause_reason = cause.map(outcome::detail);
+        let after = before.after(signal, is_probe, policy, Jitter::random()?, now);
+        connection.failures = after.failures;
+        connection.paused_until = after.open_until;
+        connection.circuit_open_since = outage_start(&connection, after, now);
+
+        // Operators are shown the attempt that has caused the current delay.
+        if after.open_until.is_none() {
+            connection.pause_outcome = None;
+            connection.pause_reason = None;
+        } else if after.open_until != before.open_until {
+            connection.pause_outcome = Some(Outcome::of(result));
+            connection.pause_reason = Some(outcome::detail(result));
         }
-        connection.circuit_open_since = match connection.circuit_open_since {
-            _ if after.failures == 0 && after.open_until.is_none() => None,
-            Some(since) if since >= connection.created_at => Some(since),
-            // An outage that began before the connection was reconfigured counts as a new one.
-            earlier => after.open_until.map(|_| now).or(earlier),
-        };
+
         if signal != Signal::Responded {
-            (connection.last_error, connection.last_error_at) =
-                (Some(outcome::detail(&attempt.report.result)), Some(now));
+            connection.last_error = Some(outcome::detail(result));
+            connection.last_error_at = Some(now);
         }
+
         if shows_frozen_destination(attempt) {
             connection.stalled_at = Some(now);
         }
     }
+
     if connection != *stored {
         connection::save_breaker(db, &connection, now)?;
     }
     Ok(connection)
 }
 
-/// Whether a timeout restarts the settle window of every message. While the breaker is not closed
-/// only probes are sent, so they stand in for the rest. A message that has timed out before does
-/// not, because it may be slow by itself.
-fn shows_frozen_destination(FinishedAttempt { leased, report }: &FinishedAttempt) -> bool {
-    report.has_stalled
-        && leased.is_probe
-        && (leased.number == 1 || leased.not_found_since.is_some())
+/// When the connection's outage began, now that its breaker is `breaker`. An outage lasts from the
+/// first opening of the breaker until no failure and no delay is left. `None` if there is no
+/// outage.
+fn outage_start(
+    connection: &Connection,
+    breaker: CircuitBreaker,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let has_delay = breaker.open_until.is_some();
+    if breaker.failures == 0 && !has_delay {
+        return None;
+    }
+
+    // An outage from before the connection was reconfigured does not go on: a delay begins a new
+    // one.
+    let recorded = connection.circuit_open_since;
+    let is_ongoing = recorded.is_some_and(|since| since >= connection.created_at);
+    if has_delay && !is_ongoing {
+        return Some(now);
+    }
+
+    recorded
+}
+
+/// Whether an attempt's timeout suggests that the whole destination is frozen. A frozen destination
+/// may still execute old requests when it wakes, so this restarts the settle window of every
+/// message.
+fn shows_frozen_destination(attempt: &FinishedAttempt) -> bool {
+    let FinishedAttempt { leased, report } = attempt;
+
+    // While the breaker is not closed only probes are sent, so they stand in for all messages.
+    if !report.has_stalled || !leased.is_probe {
+        return false;
+    }
+
+    // A message that has timed out before may just be slow by itself. So only a first attempt
+    // counts, or an attempt for a message whose earlier lookup got a response.
+    let is_first_attempt = leased.number == 1;
+    let had_working_lookup = leased.not_found_since.is_some();
+    is_first_attempt || had_working_lookup
 }
 
 #[cfg(test)]

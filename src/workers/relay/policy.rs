@@ -9,6 +9,7 @@ use crate::idempotency::Retention;
 /// The settings that govern delivery.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DeliveryPolicy {
+    /// The backoff, and the retry budget of a message.
     pub(super) retry: RetryPolicy,
     /// How long a destination may keep working on a request whose response was lost.
     pub(super) settle_window: Duration,
@@ -33,25 +34,28 @@ impl DeliveryPolicy {
         }
     }
 
-    /// The longest delay after so many failures: `base * 2^(failures - 1)`, at most `cap`.
+    /// The longest delay after this many failures. It begins at `base` and doubles with each
+    /// further failure, up to `cap`: by default 1, 2, 4 seconds and so on, up to 15 minutes.
     pub(super) fn max_backoff(&self, failures: u32) -> Duration {
-        let factor = 1_u32
-            .checked_shl(failures.saturating_sub(1))
-            .unwrap_or(u32::MAX);
+        let doublings = failures.saturating_sub(1);
+        let factor = 2_u32.saturating_pow(doublings);
+
         self.retry.base.saturating_mul(factor).min(self.retry.cap)
     }
 
-    /// Exponential backoff with full jitter, which spreads the retries of messages that failed
-    /// together.
+    /// A random delay between zero and [`Self::max_backoff`]. This "full jitter" spreads the
+    /// retries of messages that failed together.
     pub(super) fn backoff(&self, failures: u32, jitter: Jitter) -> Duration {
-        self.max_backoff(failures) * u32::from(jitter.0) / u32::from(u16::MAX)
+        jitter.fraction_of(self.max_backoff(failures))
     }
 
-    /// Like [`Self::backoff`], but at least half of the maximum. Otherwise a few quick probes could
-    /// turn a three-second outage into a thirty-second delay.
+    /// Like [`Self::backoff`], but at least half of the longest delay.
+    ///
+    /// Each failed probe doubles the next delay. If the first delays could be close to zero, a few
+    /// probes would fail at once, and turn a three-second outage into a thirty-second delay.
     pub(super) fn probe_backoff(&self, failures: u32, jitter: Jitter) -> Duration {
-        self.backoff(failures, jitter)
-            .max(self.max_backoff(failures) / 2)
+        let shortest = self.max_backoff(failures) / 2;
+        self.backoff(failures, jitter).max(shortest)
     }
 
     /// The default settings.
@@ -84,6 +88,11 @@ impl DeliveryPolicy {
 pub(super) struct Jitter(pub(super) u16);
 
 impl Jitter {
+    /// This fraction of a duration.
+    fn fraction_of(self, duration: Duration) -> Duration {
+        duration * u32::from(self.0) / u32::from(u16::MAX)
+    }
+
     pub(super) fn random() -> Result<Jitter, DbError> {
         let mut bytes = [0; 2];
         getrandom::fill(&mut bytes)

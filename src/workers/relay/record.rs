@@ -14,7 +14,7 @@ use super::circuit_breaker;
 use super::lease::{self, LeasePolicy};
 use super::policy::{DeliveryPolicy, Jitter};
 use super::report::FinishedAttempt;
-use super::retry::{self, Plan};
+use super::retry::{self, RetryPlan};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
@@ -222,7 +222,7 @@ impl MessageChange {
     fn new(
         leased: &Leased,
         result: &Result<Receipt, Failure>,
-        plan: &Plan,
+        plan: &RetryPlan,
         now: Timestamp,
     ) -> MessageChange {
         let failure = result.as_ref().err().map(Failure::kind);
@@ -253,7 +253,7 @@ impl MessageChange {
 pub fn write(
     db: &mut Db,
     tenant_id: &TenantId,
-    results: &[(&Leased, &Result<Receipt, Failure>, Plan)],
+    results: &[(&Leased, &Result<Receipt, Failure>, RetryPlan)],
     now: Timestamp,
 ) -> Result<Vec<String>, DbError> {
     let mut groups: Vec<((MessageChange, Ending), Vec<&Leased>)> = Vec::new();
@@ -291,7 +291,7 @@ fn write_late(
     db: &mut Db,
     leased: &Leased,
     result: &Result<Receipt, Failure>,
-    plan: &Plan,
+    plan: &RetryPlan,
     now: Timestamp,
 ) -> Result<bool, DbError> {
     // After a COMMIT with a lost response this result may be stored already. The next attempt is
@@ -327,7 +327,7 @@ pub(super) fn release(db: &mut Db, tenant_id: &TenantId, unsent: &[Leased]) -> R
     ));
     db.transaction(LOCK_WAIT, |db| {
         let now = db.now()?;
-        let waiting = |unknown_since| Plan {
+        let waiting = |unknown_since| RetryPlan {
             state: State::Waiting,
             next_attempt_at: now,
             unknown_since,

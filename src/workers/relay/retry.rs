@@ -10,16 +10,16 @@ use crate::outbox::attempt::AttemptCode;
 use crate::outbox::{Kind, State};
 use crate::store::connection::outcome::{Failure, FailureKind};
 
-/// An attempt that does not count backs off as after at most this many failures, which is no longer
-/// than the circuit breaker waits.
+/// After an attempt that does not count, the backoff is at most that after this many failures. So a
+/// message waits no longer than the circuit breaker does, and is due when the destination is back.
 const MAX_UNCOUNTED_FAILURES: u32 = 4;
 
-/// Probes come in quick succession. So many of them weigh as much as one ordinary attempt.
+/// Probes come in quick succession, so this many of them weigh as much as one ordinary attempt.
 const PROBES_PER_ATTEMPT: u32 = 8;
 
 /// What happens to a message after an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct RetryPlan {
     /// The new state.
     pub state: State,
     /// When a waiting message is due.
@@ -38,63 +38,72 @@ pub(super) fn plan(
     policy: &DeliveryPolicy,
     jitter: Jitter,
     now: Timestamp,
-) -> Plan {
+) -> RetryPlan {
     let FinishedAttempt { leased, report } = attempt;
-    let to = |state| Plan {
-        state,
+
+    // Unless a rule below says otherwise, the attempt does not count and the message is due at
+    // once.
+    let mut plan = RetryPlan {
+        state: State::Waiting,
         next_attempt_at: now,
         unknown_since: attempt.unknown_since(now),
         counts: false,
         code: (report.next == Next::LookupAgain).then_some(AttemptCode::NotFound),
     };
+
     let Err(failure) = &report.result else {
-        return to(State::Delivered);
+        plan.state = State::Delivered;
+        return plan;
     };
+
     match failure.kind() {
-        FailureKind::Rejected if has_happened(leased.kind) => to(State::DeadLetter),
-        FailureKind::Rejected => to(State::Rejected),
-        FailureKind::Conflict => to(State::DeadLetter),
-        FailureKind::Misconfigured if attempt.is_denied_refund() => {
-            let delay = policy.probe_backoff(leased.number.unsigned_abs(), jitter);
-            Plan {
-                next_attempt_at: now + delay,
-                ..to(State::Waiting)
+        FailureKind::Rejected if reports_a_fact(leased.kind) => plan.state = State::DeadLetter,
+        FailureKind::Rejected => plan.state = State::Rejected,
+        FailureKind::Conflict => plan.state = State::DeadLetter,
+
+        // A wrong setting is not the message's fault, so the message keeps its retry budget. The
+        // circuit breaker paces the retries. It ignores a denied refund, which backs off by itself.
+        FailureKind::Misconfigured => {
+            if attempt.is_denied_refund() {
+                let delay = policy.probe_backoff(leased.number.unsigned_abs(), jitter);
+                plan.next_attempt_at = now + delay;
             }
         }
-        // Not the message's fault, so it keeps its budget. The circuit breaker paces the retries.
-        FailureKind::Misconfigured => to(State::Waiting),
-        FailureKind::NotSent if *failure == Failure::NoDestination => to(State::Withdrawn),
+
+        FailureKind::NotSent if *failure == Failure::NoDestination => {
+            plan.state = State::Withdrawn;
+        }
+
         FailureKind::NotSent | FailureKind::Unknown => {
-            // While the destination is known to be down, only the budget's time limit runs.
-            let counts = !leased.is_probe && report.retry_after(&policy.retry).is_none();
-            let counted_attempts = leased.counted_attempts.unsigned_abs() + u32::from(counts);
-            if report.next == Next::Operator || is_exhausted(attempt, counted_attempts, policy, now)
-            {
-                return Plan {
-                    counts,
-                    ..to(State::DeadLetter)
-                };
+            // A probe, or a response with `Retry-After`, means that the destination is known to be
+            // down. Such an attempt does not count, and only the budget's time limit runs.
+            let is_known_outage = leased.is_probe || report.retry_after(&policy.retry).is_some();
+            plan.counts = !is_known_outage;
+            let counted_attempts = leased.counted_attempts.unsigned_abs() + u32::from(plan.counts);
+
+            let needs_operator = report.next == Next::Operator;
+            if needs_operator || is_budget_used_up(attempt, counted_attempts, policy, now) {
+                plan.state = State::DeadLetter;
+                return plan;
             }
-            let backoff = policy.backoff(
-                if counts {
-                    counted_attempts
-                } else {
-                    counted_attempts.min(MAX_UNCOUNTED_FAILURES)
-                },
-                jitter,
-            );
-            Plan {
-                next_attempt_at: next_attempt_at(attempt, backoff, policy, now),
-                counts,
-                ..to(State::Waiting)
-            }
+
+            let failures = if is_known_outage {
+                counted_attempts.min(MAX_UNCOUNTED_FAILURES)
+            } else {
+                counted_attempts
+            };
+            let backoff = policy.backoff(failures, jitter);
+            plan.next_attempt_at = next_attempt_at(attempt, backoff, policy, now);
         }
     }
+
+    plan
 }
 
-/// Whether the message reports a fact that stays true when it is rejected: money has moved, or the
-/// ERP or the shop has acted. No client can send it again, so a rejection needs an operator.
-fn has_happened(kind: Kind) -> bool {
+/// Whether a message of this kind reports a fact that stays true when the message is rejected:
+/// money has moved, or the ERP or the shop has acted. No client can send such a message again, so
+/// its rejection needs an operator.
+fn reports_a_fact(kind: Kind) -> bool {
     match kind {
         Kind::Erp(MessageType::PaymentReceived | MessageType::OrderReopened) => true,
         Kind::Erp(message_type) => message_type.is_accounting(),
@@ -102,21 +111,36 @@ fn has_happened(kind: Kind) -> bool {
     }
 }
 
-/// Whether the retry budget is used up. The time limit applies only once the backoff has reached
-/// its cap: days that pass during the first few attempts mean that the service was switched off.
-fn is_exhausted(
+/// Whether a message has used up its retry budget, which limits both its attempts and its time.
+///
+/// By default a message is given up after 20 counted attempts, or after 72 hours. But if it has
+/// failed only three times in those 72 hours, the service was switched off, and it is retried.
+fn is_budget_used_up(
     attempt: &FinishedAttempt,
     counted_attempts: u32,
     policy: &DeliveryPolicy,
     now: Timestamp,
 ) -> bool {
     let retry = &policy.retry;
-    let failures = counted_attempts.max(attempt.leased.number.unsigned_abs() / PROBES_PER_ATTEMPT);
-    let has_tried_enough = policy.max_backoff(failures) >= retry.cap.min(retry.budget);
-    counted_attempts >= retry.attempts
-        || (has_tried_enough && failing_for(attempt, now) >= retry.budget)
+
+    if counted_attempts >= retry.attempts {
+        return true;
+    }
+
+    if failing_for(attempt, now) < retry.budget {
+        return false;
+    }
+
+    // The time is up. That counts only if the message was tried often enough for its backoff to
+    // reach the longest delay. Probes are not counted attempts, but many of them are enough too.
+    let all_attempts = attempt.leased.number.unsigned_abs();
+    let failures = counted_attempts.max(all_attempts / PROBES_PER_ATTEMPT);
+    let longest_delay = retry.cap.min(retry.budget);
+
+    policy.max_backoff(failures) >= longest_delay
 }
 
+/// When a message that is retried becomes due. `backoff` is the usual delay after its failures.
 fn next_attempt_at(
     attempt: &FinishedAttempt,
     backoff: Duration,
@@ -124,31 +148,45 @@ fn next_attempt_at(
     now: Timestamp,
 ) -> Timestamp {
     let FinishedAttempt { leased, report } = attempt;
-    let window_end = |start: Option<Timestamp>| {
-        leased.settle_window_end(start.unwrap_or(now), policy.settle_window)
-    };
+
     match report.next {
-        Next::LookupAgain => window_end(leased.not_found_since).max(now),
-        Next::ConfirmRejection => window_end(leased.unknown_since).max(now),
-        // Waiting as long as it has been failing doubles the delay, also for uncounted attempts.
-        Next::SlowBackoff => {
-            now + failing_for(attempt, now)
-                .min(policy.retry.cap)
-                .max(policy.settle_window)
-                .max(backoff)
+        // "Not found" is trusted one settle window after the first lookup that found nothing.
+        Next::LookupAgain => {
+            let start = leased.not_found_since.unwrap_or(now);
+            leased
+                .settle_window_end(start, policy.settle_window)
+                .max(now)
         }
+
+        // A rejection is trusted one settle window after the attempt whose outcome is unknown.
+        Next::ConfirmRejection => {
+            let start = leased.unknown_since.unwrap_or(now);
+            leased
+                .settle_window_end(start, policy.settle_window)
+                .max(now)
+        }
+
+        // A message that has been failing for 400 seconds waits another 400. That doubles the delay
+        // each time, even if the attempts do not count. It waits at least one settle window.
+        Next::SlowBackoff => {
+            let doubling_delay = failing_for(attempt, now).min(policy.retry.cap);
+            now + doubling_delay.max(policy.settle_window).max(backoff)
+        }
+
         Next::Backoff | Next::Operator => {
-            now + backoff.max(report.retry_after(&policy.retry).unwrap_or_default())
+            let requested_delay = report.retry_after(&policy.retry).unwrap_or_default();
+            now + backoff.max(requested_delay)
         }
     }
 }
 
+/// The time since the message's first failed attempt. It is zero if this attempt is the first to
+/// fail, or if the clock was put back.
 fn failing_for(attempt: &FinishedAttempt, now: Timestamp) -> Duration {
-    attempt
-        .leased
-        .failing_since
-        .and_then(|since| (now - since).to_std().ok())
-        .unwrap_or_default()
+    let Some(since) = attempt.leased.failing_since else {
+        return Duration::ZERO;
+    };
+    (now - since).to_std().unwrap_or(Duration::ZERO)
 }
 
 #[cfg(test)]
@@ -195,7 +233,7 @@ mod tests {
         }
     }
 
-    fn plan_of(leased: Leased, report: Report) -> Plan {
+    fn plan_of(leased: Leased, report: Report) -> RetryPlan {
         plan(
             &FinishedAttempt { leased, report },
             &DeliveryPolicy::example(),

@@ -8,7 +8,7 @@ use order_service::outbox::{Queue, State};
 use order_service::store::connection::Destination;
 use order_service::store::connection::outcome::Failure;
 use order_service::workers::relay::lease::{self, LeasePolicy};
-use order_service::workers::relay::{Plan, record};
+use order_service::workers::relay::{RetryPlan, record};
 use serde_json::json;
 use tokio::net::TcpListener;
 
@@ -53,7 +53,7 @@ on_both_databases! {
         let answer = Err(Failure::Rejected(String::new()));
         let written = db.transaction(SOON, |db| {
             let now = db.now()?;
-            let rejected = Plan { state: State::Rejected, next_attempt_at: now, unknown_since: None, counts: false, code: None };
+            let rejected = RetryPlan { state: State::Rejected, next_attempt_at: now, unknown_since: None, counts: false, code: None };
             record::write(db, TENANT, &[(&stale, &answer, rejected)], now)
         });
         assert!(written.expect("it works").is_empty(), "who lost the lease changes nothing");
