@@ -10,7 +10,7 @@ use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::store::shop::stock_syncs::{self, StockSync};
 use order_service::store::shop::{self, Shop};
-use order_service::workers::stock_sync::plan::{Change, Plan};
+use order_service::workers::stock_sync::plan::{StockChange, StockPlan};
 use order_service::workers::stock_sync::{self, StockSyncer};
 
 use super::{CliError, hint, open_existing, printable};
@@ -117,7 +117,7 @@ fn find_shop(
     Ok(Some(shop))
 }
 
-fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<Plan, CliError> {
+fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<StockPlan, CliError> {
     let pools = Pools::single(&config.database, config.pool_timeout)?;
     let syncer = StockSyncer::new(config, &pools, Service::for_workers(config, &pools));
     let of_shop = |count: usize| hint(format!("Read {count} products from the shop"));
@@ -127,9 +127,9 @@ fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<Plan, CliError> 
     Ok(plan.map_err(|error| printable(&error.to_string()))?)
 }
 
-fn print_plan(plan: &Plan) -> Result<(), CliError> {
+fn print_plan(plan: &StockPlan) -> Result<(), CliError> {
     let line = |sku: &str, text: &str| writeln!(stdout(), "{}\t{text}", printable(sku));
-    for Change { sku, from, to, .. } in &plan.changes {
+    for StockChange { sku, from, to, .. } in &plan.changes {
         line(sku, &format!("{} -> {}", from.normalize(), to.normalize()))?;
     }
     for (sku, reason) in &plan.unknown {

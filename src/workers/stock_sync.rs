@@ -38,7 +38,7 @@ mod unexported;
 mod unverified;
 mod write;
 
-use plan::{Facts, Plan};
+use plan::{StockFacts, StockPlan};
 
 /// How often to check for rounds that are due.
 const TICK: Duration = Duration::from_secs(1);
@@ -134,13 +134,13 @@ impl StockSyncer {
         buffer: i32,
         shop_progress: Progress<'_>,
         erp_progress: Progress<'_>,
-    ) -> Result<Plan, SyncError> {
+    ) -> Result<StockPlan, SyncError> {
         let products = self.apis.open(shop)?.products(shop_progress).await?;
-        let mut facts = Facts {
+        let mut facts = StockFacts {
             products,
             buffer,
             is_caught_up: true,
-            ..Facts::default()
+            ..StockFacts::default()
         };
         self.complete(shop, &mut facts, erp_progress, false).await?;
         Ok(plan::plan(&facts))
@@ -250,11 +250,11 @@ impl StockSyncer {
         let mut products = api.products(&|_| ()).await?;
         Box::pin(self.probe_suspects(lease, &*api, &mut products, written)).await?;
         let caught_up = Box::pin(self.inbox.catch_up(&shop, &*api)).await;
-        let mut facts = Facts {
+        let mut facts = StockFacts {
             products,
             buffer,
             is_caught_up: caught_up.is_ok(),
-            ..Facts::default()
+            ..StockFacts::default()
         };
         self.complete(&shop, &mut facts, &|_| (), true).await?;
         let plan = plan::plan(&facts);
@@ -275,7 +275,7 @@ impl StockSyncer {
                 .rejected
                 .get(&product.id)
                 .map(String::as_str)
-                .or(written.unverified.fault(product));
+                .or(written.unverified.why_not_converging(product));
             faults.extend(
                 reason.map(|reason| (product.sku.clone().unwrap_or_default(), reason.to_owned())),
             );
@@ -302,7 +302,7 @@ impl StockSyncer {
     async fn complete(
         &self,
         shop: &Shop,
-        facts: &mut Facts,
+        facts: &mut StockFacts,
         progress: Progress<'_>,
         store: bool,
     ) -> Result<(), SyncError> {

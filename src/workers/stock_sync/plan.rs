@@ -1,4 +1,7 @@
-//! The calculation of a round, as pure functions.
+//! The stock sync's planner: works out which quantity each product should have in the shop.
+//!
+//! The rules err on the low side. A quantity that is too low is raised by a later round, while one
+//! that is too high sells goods that do not exist.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -8,7 +11,7 @@ use rust_decimal::prelude::ToPrimitive;
 
 /// What a round has read.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct StockFacts {
     /// The shop's products, with the ERP's codes as SKUs. They are read before everything else.
     pub products: Vec<Product>,
     /// The ERP's figures, less what is pending, reserved and held in the shop.
@@ -24,7 +27,7 @@ pub struct Facts {
 
 /// A product whose quantity in the shop is not the right one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
+pub struct StockChange {
     /// The shop's id of the product or variation.
     pub id: ProductId,
     /// What matches the product with the ERP's.
@@ -75,9 +78,9 @@ impl Unknown {
 
 /// The comparison of a shop with the ERP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct StockPlan {
     /// What to write.
-    pub changes: Vec<Change>,
+    pub changes: Vec<StockChange>,
     /// How many products need no change.
     pub unchanged: usize,
     /// The products without a figure, each by its SKU or `#id`.
@@ -88,122 +91,187 @@ pub struct Plan {
     pub only_in_erp: Vec<String>,
 }
 
-/// Compares the shop with the ERP.
+/// For each SKU in the shop, the products whose stock the shop manages. The list is empty if the
+/// shop has the SKU, but does not manage its stock.
+type ManagedProducts<'a> = HashMap<&'a str, Vec<&'a Product>>;
+
+/// Compares the shop's quantities with the ERP's. Returns the changes to write, and the products
+/// and SKUs that cannot be synced.
 #[must_use]
-pub fn plan(facts: &Facts) -> Plan {
-    let mut managed = HashMap::<&str, Vec<&Product>>::new();
+pub fn plan(facts: &StockFacts) -> StockPlan {
+    let managed = managed_by_sku(&facts.products);
+    let mut plan = StockPlan::default();
+    let mut changed_skus = HashSet::new();
+
     for product in &facts.products {
-        if let Some(sku) = &product.sku {
-            managed
-                .entry(sku)
-                .or_default()
-                .extend((product.stock != ShopStock::Unmanaged).then_some(product));
+        if product.stock == ShopStock::Unmanaged {
+            continue;
         }
-    }
-    let mut plan = Plan::default();
-    let mut changed = HashSet::new();
-    for product in facts
-        .products
-        .iter()
-        .filter(|product| product.stock != ShopStock::Unmanaged)
-    {
-        let sku = product
-            .sku
-            .clone()
-            .unwrap_or_else(|| format!("#{}", product.id.id));
-        match quantities(product, &facts.available, &managed) {
-            Ok((from, available)) => {
-                let to = target(facts, &sku, from, available);
-                if delta(from, from, to) == 0 {
-                    plan.unchanged += 1;
-                } else if changed.insert(sku.clone()) {
-                    // One translation in a round: the shop copies its quantity to the others.
-                    plan.changes.push(Change {
-                        id: product.id,
-                        sku,
-                        from,
-                        to,
-                    });
-                }
+
+        let sku = match &product.sku {
+            Some(sku) => sku.clone(),
+            None => format!("#{}", product.id.id),
+        };
+
+        let (in_shop, available) = match quantities(product, &facts.available, &managed) {
+            Ok(quantities) => quantities,
+            Err(reason) => {
+                plan.unknown.push((sku, reason));
+                continue;
             }
-            Err(reason) => plan.unknown.push((sku, reason)),
+        };
+
+        let target = target_quantity(facts, &sku, in_shop, available);
+        if delta(in_shop, in_shop, target) == 0 {
+            plan.unchanged += 1;
+            continue;
+        }
+
+        // The translations of a product share its SKU. Only the first is changed, because the shop
+        // copies its quantity to the others.
+        let is_first_with_sku = changed_skus.insert(sku.clone());
+        if is_first_with_sku {
+            plan.changes.push(StockChange {
+                id: product.id,
+                sku,
+                from: in_shop,
+                to: target,
+            });
         }
     }
-    for (sku, _) in facts
-        .available
-        .iter()
-        .filter(|(_, figure)| matches!(figure, Figure::Quantity(_)))
-    {
-        match managed.get(sku.as_str()).map(Vec::len) {
+
+    // List the SKUs that have a quantity in the ERP, and no quantity in the shop to write it to.
+    for (sku, figure) in &facts.available {
+        if !matches!(figure, Figure::Quantity(_)) {
+            continue;
+        }
+
+        match managed.get(sku.as_str()) {
             None => plan.only_in_erp.push(sku.clone()),
-            Some(0) => plan.unmanaged.push(sku.clone()),
+            Some(products) if products.is_empty() => plan.unmanaged.push(sku.clone()),
             Some(_) => {}
         }
     }
+
     plan
 }
 
-/// The shop's quantity of a managed product, and the available one.
+/// Groups the shop's products by their SKU, and leaves out those whose stock it does not manage.
+fn managed_by_sku(products: &[Product]) -> ManagedProducts<'_> {
+    let mut managed = ManagedProducts::new();
+
+    for product in products {
+        let Some(sku) = &product.sku else {
+            continue;
+        };
+
+        // The SKU gets its entry in any case, which shows that the shop has it.
+        let with_same_sku = managed.entry(sku).or_default();
+        if product.stock != ShopStock::Unmanaged {
+            with_same_sku.push(product);
+        }
+    }
+
+    managed
+}
+
+/// Returns the quantity that the shop lists for a managed product and the quantity that is
+/// available, in that order. The error says why the product cannot be synced.
 fn quantities(
     product: &Product,
-    available: &Figures,
-    managed: &HashMap<&str, Vec<&Product>>,
+    figures: &Figures,
+    managed: &ManagedProducts<'_>,
 ) -> Result<(Decimal, Decimal), Unknown> {
     let in_shop = match product.stock {
         ShopStock::Quantity(quantity) => quantity,
         ShopStock::Unmapped => return Err(Unknown::Unmapped),
         ShopStock::Shared | ShopStock::Unmanaged => return Err(Unknown::Shared),
     };
-    let sku = product.sku.as_deref().ok_or(Unknown::NoSku)?;
-    match available.get(sku).ok_or(Unknown::OnlyInShop)? {
-        Figure::Untracked => Err(Unknown::Untracked),
-        Figure::Ambiguous => Err(Unknown::AmbiguousInErp),
-        Figure::Quantity(_) if !is_one_product(&managed[sku]) => Err(Unknown::AmbiguousInShop),
-        Figure::Quantity(_)
-            if managed[sku]
-                .iter()
-                .any(|other| other.stock != product.stock) =>
-        {
-            Err(Unknown::TranslationsDiffer)
-        }
-        Figure::Quantity(available) => Ok((in_shop, *available)),
+
+    let Some(sku) = product.sku.as_deref() else {
+        return Err(Unknown::NoSku);
+    };
+
+    let available = match figures.get(sku) {
+        Some(Figure::Quantity(quantity)) => *quantity,
+        Some(Figure::Untracked) => return Err(Unknown::Untracked),
+        Some(Figure::Ambiguous) => return Err(Unknown::AmbiguousInErp),
+        None => return Err(Unknown::OnlyInShop),
+    };
+
+    // Several products may have the SKU only if they are translations that share one stock.
+    let with_same_sku = &managed[sku];
+    if !is_one_product(with_same_sku) {
+        return Err(Unknown::AmbiguousInShop);
     }
+    if with_same_sku
+        .iter()
+        .any(|other| other.stock != product.stock)
+    {
+        return Err(Unknown::TranslationsDiffer);
+    }
+
+    Ok((in_shop, available))
 }
 
-/// Whether the products with one SKU are a single one, or its translations.
+/// Whether the products with one SKU are really one product: there is only one, or each is in
+/// another language, which makes them translations.
 fn is_one_product(products: &[&Product]) -> bool {
+    if products.len() == 1 {
+        return true;
+    }
+
     let languages: HashSet<&String> = products
         .iter()
         .filter_map(|product| product.language.as_ref())
         .collect();
-    products.len() == 1 || languages.len() == products.len()
+    languages.len() == products.len()
 }
 
-fn target(facts: &Facts, sku: &str, in_shop: Decimal, available: Decimal) -> Decimal {
+/// The quantity that the shop should list for a SKU. A decrease is always made, and an increase
+/// only as far as it is certain.
+///
+/// 10 pieces are available and the buffer is 2, so the shop may offer 8. If the shop lists 9, the
+/// target is 8. If it lists 3, and 4 pieces are in orders that the ERP may not count, the target is
+/// 4.
+fn target_quantity(facts: &StockFacts, sku: &str, in_shop: Decimal, available: Decimal) -> Decimal {
     let offered = (available - Decimal::from(facts.buffer)).floor();
+
     if offered <= in_shop {
-        // A negative quantity is the shop's own record of backorders, so it is not raised to zero.
-        return offered.max(in_shop.min(Decimal::ZERO));
+        // A quantity is lowered to zero at most. A quantity that is already negative is the shop's
+        // own record of backorders, and stays as it is.
+        let lowest = in_shop.min(Decimal::ZERO);
+        return offered.max(lowest);
     }
+
+    // The shop may list less because of sales that we do not know of yet.
     if !facts.is_caught_up {
         return in_shop;
     }
-    (offered - facts.in_doubt.get(sku).copied().unwrap_or_default())
-        .floor()
-        .max(in_shop)
+
+    // Pieces in doubt limit the increase, but never turn it into a decrease.
+    let in_doubt = facts.in_doubt.get(sku).copied().unwrap_or_default();
+    let certain = (offered - in_doubt).floor();
+    certain.max(in_shop)
 }
 
-/// The whole pieces to add to a product that had the quantity `first` when the round began, and has
-/// `current` now.
+/// The whole pieces to add to a product, or to remove if negative, so that it reaches `target`. The
+/// product had the quantity `first` when the round began, and has `current` now.
 ///
-/// `target` may or may not include what the shop did in between. So a sale is kept by starting from
-/// `first`, and a cancellation is not restocked twice by starting from `current`. Both err low.
+/// `target` may or may not include what the shop did in between, so the delta starts from the
+/// higher of the two quantities, which errs low. With a `first` of 5 and a `target` of 8:
+///
+/// - After a sale, `current` is 4. The delta is 3, which gives 7 and keeps the sale.
+/// - After a cancellation, `current` is 6. The delta is 2, which gives 8 and does not restock the
+///   piece twice.
 #[must_use]
 pub fn delta(first: Decimal, current: Decimal, target: Decimal) -> i64 {
-    let to_zero = -current.max(Decimal::ZERO).floor();
-    (target - first.max(current))
-        .floor()
-        .max(to_zero)
-        .to_i64()
-        .unwrap_or_default()
+    let start = first.max(current);
+    let wanted = (target - start).floor();
+
+    // Never remove more pieces than the shop has now.
+    let removable = current.max(Decimal::ZERO).floor();
+    let delta = wanted.max(-removable);
+
+    delta.to_i64().unwrap_or_default()
 }

@@ -15,122 +15,163 @@ use crate::store::shop::{self, OrderKey, Shop, events, snapshots};
 /// The most orders of each kind that a round reads. With more, it only lowers quantities.
 const MAX_ORDERS: u16 = 500;
 
+/// The order lines that a round has to allow for, besides the ERP's figures and the outbox.
 pub(super) struct Unexported {
-    /// Deducted by any shop of the tenant for orders that are no purchases yet. The ERP does not count them.
+    /// Deducted by any shop of the tenant for orders that are no purchases yet. The ERP does not
+    /// count them.
     pub(super) held: Vec<Ordered>,
     /// In orders that wait in the inbox or have an issue. The ERP may or may not count them.
     pub(super) in_doubt: Vec<Ordered>,
-    /// Whether these are all.
+    /// Whether these are all the lines. If not, there were too many orders to read.
     pub(super) is_complete: bool,
 }
 
-/// The caller should hold a snapshot.
+/// Reads the unexported goods for a round of one shop. This takes several queries, so the caller
+/// should run it in one snapshot of the database.
 pub(super) fn read(
     db: &mut Db,
     shop: &Shop,
     connector: &dyn ShopConnector,
 ) -> Result<Unexported, DbError> {
-    let ordered = |payload: &String| connector.ordered(payload, &shop.channel, &shop.settings);
-    let mut holding = Vec::new();
+    let holding_orders = orders_holding_stock(db, shop)?;
+    let queued_payloads = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
+    let codes = IssueCode::matching(IssueCode::leaves_stock_in_doubt);
+    let with_issues = issues::orders_with(db, shop, &codes, MAX_ORDERS.into())?;
+
+    let mut in_doubt = Vec::new();
+    for payload in &queued_payloads {
+        in_doubt.extend(connector.ordered(payload, &shop.channel, &shop.settings));
+    }
+    for order_id in &with_issues {
+        let key = shop.order_key(order_id);
+        in_doubt.extend(lines_in_doubt(db, shop, connector, &key)?);
+    }
+
+    // A list that has reached its limit may have been cut off.
+    let limit = usize::from(MAX_ORDERS);
+    let is_complete =
+        holding_orders.len() < limit && queued_payloads.len() < limit && with_issues.len() < limit;
+
+    Ok(Unexported {
+        held: holding_orders.concat(),
+        in_doubt,
+        is_complete,
+    })
+}
+
+/// The lines of each order for which a shop has deducted goods before the purchase. All the shops
+/// of this shop's tenant count, because they sell the same stock.
+fn orders_holding_stock(db: &mut Db, shop: &Shop) -> Result<Vec<Vec<Ordered>>, DbError> {
+    let mut orders = Vec::new();
+
     for holder in shop::of_tenant(db, &shop.tenant_id)? {
         let Some(connector) = connectors::shop(&holder.kind) else {
             continue;
         };
-        let payloads = snapshots::holding_stock(db, &holder, MAX_ORDERS.into())?;
-        holding.extend(
-            payloads
-                .iter()
-                .map(|payload| connector.ordered(payload, &holder.channel, &holder.settings)),
-        );
-    }
-    let queued = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
-    let codes = IssueCode::matching(IssueCode::leaves_stock_in_doubt);
-    let with_issues = issues::orders_with(db, shop, &codes, MAX_ORDERS.into())?;
 
-    let mut in_doubt: Vec<Ordered> = queued.iter().flat_map(ordered).collect();
-    for order_id in &with_issues {
-        let key = shop.order_key(order_id);
-        let row = snapshots::find(db, &key)?.filter(|row| !row.holds_stock);
-        let ours = active_order(db, &key)?;
-        let lines = match row.and_then(|row| row.snapshot) {
-            Some(payload) => ordered(&payload),
-            // The snapshot can expire while a change that the ERP has rejected is still open.
-            None => ours
-                .iter()
-                .flat_map(|ours| ours.items.clone())
-                .map(to_ordered)
-                .collect(),
-        };
-        let stored = issues::of_order(db, &key)?.into_iter();
-        let open: Vec<Issue> = stored
-            .filter(|(_, state)| *state == State::Open)
-            .map(|(issue, _)| issue)
-            .collect();
-        for line in lines {
-            let exported = ours
-                .as_ref()
-                .map_or(Decimal::ZERO, |ours| exported(&line, ours, &open));
-            in_doubt.push(Ordered {
-                qty: (line.qty - exported).max(Decimal::ZERO),
-                ..line
-            });
+        for payload in snapshots::holding_stock(db, &holder, MAX_ORDERS.into())? {
+            orders.push(connector.ordered(&payload, &holder.channel, &holder.settings));
         }
     }
-    Ok(Unexported {
-        held: holding.concat(),
-        in_doubt,
-        is_complete: [holding.len(), queued.len(), with_issues.len()]
-            .iter()
-            .all(|orders| *orders < usize::from(MAX_ORDERS)),
-    })
+
+    Ok(orders)
 }
 
-fn to_ordered(
-    OrderLine {
-        line_id,
-        sku,
-        variant_id,
-        qty,
-        ..
-    }: OrderLine,
-) -> Ordered {
+/// The lines of a shop's order that has an issue, each with the quantity that the ERP may not know.
+///
+/// The shop's order has 5 mugs. We exported 3, and the edit to 5 waits in an issue. So 2 mugs are
+/// in doubt. If the order is not imported at all, all 5 are.
+fn lines_in_doubt(
+    db: &mut Db,
+    shop: &Shop,
+    connector: &dyn ShopConnector,
+    key: &OrderKey,
+) -> Result<Vec<Ordered>, DbError> {
+    // The goods of a snapshot that holds stock are counted as held already.
+    let payload = match snapshots::find(db, key)? {
+        Some(row) if !row.holds_stock => row.snapshot,
+        _ => None,
+    };
+    let ours = active_order(db, key)?;
+
+    let mut lines = match (payload, &ours) {
+        (Some(payload), _) => connector.ordered(&payload, &shop.channel, &shop.settings),
+        // The snapshot can expire while an edit that the ERP has rejected is still open. Our order
+        // has that edit, so its lines stand in for the shop's.
+        (None, Some(ours)) => ours.items.iter().map(to_ordered).collect(),
+        (None, None) => Vec::new(),
+    };
+
+    let open_issues: Vec<Issue> = issues::of_order(db, key)?
+        .into_iter()
+        .filter(|(_, state)| *state == State::Open)
+        .map(|(issue, _)| issue)
+        .collect();
+
+    for line in &mut lines {
+        let exported = match &ours {
+            Some(ours) => exported_quantity(line, ours, &open_issues),
+            None => Decimal::ZERO,
+        };
+        line.qty = (line.qty - exported).max(Decimal::ZERO);
+    }
+
+    Ok(lines)
+}
+
+fn to_ordered(line: &OrderLine) -> Ordered {
     Ordered {
-        line_id,
-        sku,
-        variant_id,
-        qty,
+        line_id: line.line_id.clone(),
+        sku: line.sku.clone(),
+        variant_id: line.variant_id.clone(),
+        qty: line.qty,
     }
 }
 
+/// The content of our order, unless the order is not imported, or is no longer a sale.
 fn active_order(db: &mut Db, key: &OrderKey) -> Result<Option<Order>, DbError> {
     let Some(row) = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?
     else {
         return Ok(None);
     };
+
     let ledger = ledger::load(db, &key.tenant_id, &row)?;
-    Ok(ledger
-        .state()
-        .is_active()
-        .then(|| ledger.into_stored().order))
+    if !ledger.state().is_active() {
+        return Ok(None);
+    }
+
+    Ok(Some(ledger.order().clone()))
 }
 
-/// The quantity of a shop's line that is in the ERP or pending, in spite of the order's issues.
-fn exported(theirs: &Ordered, ours: &Order, open: &[Issue]) -> Decimal {
-    let line = theirs.line_id.as_ref().and_then(|id| ours.line(id));
-    let Some(line) = line.filter(|line| line.sku == theirs.sku) else {
+/// How much of a shop's line is certainly in the ERP or on its way there. That is the quantity of
+/// our line, less what the order's open issues say that the ERP may lack.
+fn exported_quantity(shop_line: &Ordered, ours: &Order, open_issues: &[Issue]) -> Decimal {
+    let Some(our_line) = shop_line.line_id.as_ref().and_then(|id| ours.line(id)) else {
         return Decimal::ZERO;
     };
-    let missing = |issue: &Issue| match issue.code {
-        // Our order has these changes, and the ERP does not.
-        IssueCode::ChangeRejected => issue
-            .params
-            .changes
-            .iter()
-            .map(|change| change.added_to(line))
-            .sum(),
-        // Our order does not tell what the ERP has of the shop's.
-        IssueCode::OrderIdReused | IssueCode::ChangeReverted => line.qty,
+
+    // The shop has put another product on the line, and none of that product was exported.
+    if our_line.sku != shop_line.sku {
+        return Decimal::ZERO;
+    }
+
+    let missing: Decimal = open_issues
+        .iter()
+        .map(|issue| quantity_missing_in_erp(issue, our_line))
+        .sum();
+    (our_line.qty - missing).max(Decimal::ZERO)
+}
+
+/// How much of a line of our order the ERP may lack, according to one open issue.
+fn quantity_missing_in_erp(issue: &Issue, our_line: &OrderLine) -> Decimal {
+    match issue.code {
+        // Our order has an edit that the ERP has rejected, so the ERP lacks what that edit added.
+        IssueCode::ChangeRejected => {
+            let changes = issue.params.changes.iter();
+            changes.map(|change| change.added_to(our_line)).sum()
+        }
+        // Our order says nothing about what the ERP has of the shop's order, so all is in doubt.
+        IssueCode::OrderIdReused | IssueCode::ChangeReverted => our_line.qty,
         _ => Decimal::ZERO,
-    };
-    (line.qty - open.iter().map(missing).sum::<Decimal>()).max(Decimal::ZERO)
+    }
 }

@@ -7,7 +7,7 @@ use connector::shop::{ShopApi, ShopError, ShopErrorKind};
 use connector::stock::{Adjusted, Product, ProductId, ShopStock};
 use rust_decimal::Decimal;
 
-use super::plan::{Change, delta};
+use super::plan::{StockChange, delta};
 use super::unverified::Unverified;
 use super::{StockSyncer, SyncError};
 use crate::store::connection::deadline::work_until;
@@ -80,7 +80,7 @@ impl StockSyncer {
         &self,
         lease: &Lease,
         api: &dyn ShopApi,
-        mut changes: Vec<Change>,
+        mut changes: Vec<StockChange>,
         written: &mut Written,
     ) -> Result<(), SyncError> {
         changes.retain(|change| !written.rejected.contains_key(&change.id));
@@ -94,7 +94,7 @@ impl StockSyncer {
             )
         });
         let groups = changes.chunk_by(|one, other| one.id.parent == other.id.parent);
-        let batches: Vec<&[Change]> = groups.flat_map(|group| group.chunks(BATCH)).collect();
+        let batches: Vec<&[StockChange]> = groups.flat_map(|group| group.chunks(BATCH)).collect();
         let mut result = Ok(());
         let mut failures = 0;
         for batch in batches {
@@ -115,7 +115,7 @@ impl StockSyncer {
         &self,
         lease: &Lease,
         api: &dyn ShopApi,
-        batch: &[Change],
+        batch: &[StockChange],
         written: &mut Written,
     ) -> Result<(), SyncError> {
         let quantities = self
@@ -123,15 +123,15 @@ impl StockSyncer {
             .await?;
         let steps = batch.iter().filter_map(|change| {
             let before = *quantities.get(&change.id)?;
-            Some(Step {
+            Some(Adjustment {
                 change,
                 before,
                 delta: delta(change.from, before, change.to),
             })
         });
-        let steps: Vec<Step<'_>> = steps.filter(|step| step.delta != 0).collect();
+        let steps: Vec<Adjustment<'_>> = steps.filter(|step| step.delta != 0).collect();
         let corrections = self.apply(lease, api, &steps, written).await?;
-        for Step { change, .. } in self.apply(lease, api, &corrections, written).await? {
+        for Adjustment { change, .. } in self.apply(lease, api, &corrections, written).await? {
             written
                 .rejected
                 .insert(change.id, "the quantity stays too high".to_owned());
@@ -144,7 +144,7 @@ impl StockSyncer {
         &self,
         lease: &Lease,
         api: &dyn ShopApi,
-        batch: &[Change],
+        batch: &[StockChange],
         unverified: &Unverified,
     ) -> Result<HashMap<ProductId, Decimal>, SyncError> {
         let parent = batch[0].id.parent;
@@ -181,9 +181,9 @@ impl StockSyncer {
         &self,
         lease: &Lease,
         api: &dyn ShopApi,
-        steps: &[Step<'a>],
+        steps: &[Adjustment<'a>],
         written: &mut Written,
-    ) -> Result<Vec<Step<'a>>, SyncError> {
+    ) -> Result<Vec<Adjustment<'a>>, SyncError> {
         let parent = steps.first().and_then(|step| step.change.id.parent);
         let deltas: Vec<(i64, i64)> = steps
             .iter()
@@ -193,7 +193,7 @@ impl StockSyncer {
         let is_lost = matches!(&results, Err(SyncError::Write(error)) if may_have_run(error));
         written.lost += i64::from(is_lost);
         if is_lost || results.is_ok() {
-            for Step { change, .. } in steps {
+            for Adjustment { change, .. } in steps {
                 written.unverified.add(change.id, change.from);
             }
         }
@@ -209,7 +209,7 @@ impl StockSyncer {
                         .insert(change.id, "the quantity did not change".to_owned());
                 }
                 Ok(after) if after > expected.max(change.to) => {
-                    corrections.push(Step {
+                    corrections.push(Adjustment {
                         change,
                         before: after,
                         delta: delta(after, after, change.to),
@@ -255,8 +255,8 @@ impl StockSyncer {
 }
 
 /// One delta towards a change.
-struct Step<'a> {
-    change: &'a Change,
+struct Adjustment<'a> {
+    change: &'a StockChange,
     /// The quantity that the delta is meant for.
     before: Decimal,
     delta: i64,

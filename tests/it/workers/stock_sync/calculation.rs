@@ -1,7 +1,7 @@
 //! The pure functions of a round, as tables.
 
 use connector::stock::{Figure, Product, ProductId, ShopStock};
-use order_service::workers::stock_sync::plan::{Facts, Unknown, delta, plan};
+use order_service::workers::stock_sync::plan::{StockFacts, Unknown, delta, plan};
 use rust_decimal::Decimal;
 
 fn product(id: i64, sku: &str, stock: ShopStock) -> Product {
@@ -35,7 +35,7 @@ fn the_target_is_what_is_available_and_known_to_be_unsold() {
         (3, "7", 0, 0, false, 3),
         (9, "7", 0, 0, false, 7),
     ] {
-        let facts = Facts {
+        let facts = StockFacts {
             products: vec![product(1, "A", ShopStock::Quantity(Decimal::from(in_shop)))],
             available: [(
                 "A".to_owned(),
@@ -98,11 +98,11 @@ fn a_product_without_one_figure_is_not_written() {
     let available = figures
         .map(|(sku, figure)| (sku.to_owned(), figure))
         .collect();
-    let plan = plan(&Facts {
+    let plan = plan(&StockFacts {
         products,
         available,
         is_caught_up: true,
-        ..Facts::default()
+        ..StockFacts::default()
     });
     assert_eq!(plan.changes, []);
     let expected = [
