@@ -15,7 +15,7 @@ use order_service::db::{self, Db, Pool};
 use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
-use order_service::workers::retention::{self, Cleaner, Due, Step};
+use order_service::workers::retention::{self, Cleaner, Due, SweepStep};
 
 mod cli;
 
@@ -311,9 +311,9 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
     let swept = actix_web::rt::System::new().block_on(cleaner.run_once(|batch| {
         let [keys, bodies, deliveries] = done.entry(batch.tenant_id.clone()).or_default();
         match batch.step {
-            Step::Keys => *keys += batch.rows,
-            Step::Bodies => *bodies += batch.rows,
-            Step::Deliveries => *deliveries += batch.rows,
+            SweepStep::Keys => *keys += batch.rows,
+            SweepStep::Bodies => *bodies += batch.rows,
+            SweepStep::Deliveries => *deliveries += batch.rows,
         }
     }));
     for (tenant_id, [keys, bodies, deliveries]) in done {

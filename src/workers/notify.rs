@@ -21,7 +21,7 @@ use crate::workers;
 pub mod plan;
 pub mod recipients;
 
-use plan::{Announced, Facts, Notification};
+use plan::{Announced, Notification, TenantFacts};
 use recipients::{Channel, Recipient};
 
 /// How often to look for recipients that are due.
@@ -212,10 +212,10 @@ fn read(
     db: &mut Db,
     tenant_id: &TenantId,
     delay: Duration,
-) -> Result<(Facts, Option<Connection>), DbError> {
+) -> Result<(TenantFacts, Option<Connection>), DbError> {
     db.snapshot(|db| {
         let now = db.now()?;
-        let facts = Facts {
+        let facts = TenantFacts {
             now,
             delay,
             connections: health::of_tenant(db, tenant_id)?,

@@ -14,7 +14,7 @@ use crate::workers;
 
 mod sweep;
 
-pub use sweep::{Batch, Due, Step, Sweep, due};
+pub use sweep::{Batch, Due, Sweep, SweepStep, due};
 
 /// The cleanup job. It uses one connection at a time.
 #[allow(missing_debug_implementations, reason = "the pool has no Debug")]

@@ -32,7 +32,7 @@ pub struct Announced {
 
 /// A tenant's state.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct TenantFacts {
     /// The database time.
     pub now: Timestamp,
     /// How long a problem must last before it is announced.
@@ -60,7 +60,7 @@ pub struct Notification {
 
 /// The notification that is due, and what the recipient knows after it. `None` if there is no news.
 #[must_use]
-pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced)> {
+pub fn plan(known: &Announced, facts: &TenantFacts) -> Option<(Notification, Announced)> {
     let mut announced = known.clone();
     let mut news = Vec::new();
     // A removed connection gets no recovery notification.
@@ -125,7 +125,7 @@ fn is_finding(issue: &OpenIssue) -> bool {
 
 /// Whether a stock sync fails because of an outage of its ERP or its shop. That includes an outage
 /// which has only just ended, because the sync recovers with its next round.
-fn is_consequence(id: &ConnectionId, known: &Announced, facts: &Facts) -> bool {
+fn is_consequence(id: &ConnectionId, known: &Announced, facts: &TenantFacts) -> bool {
     let ConnectionId::Stock(channel) = id else {
         return false;
     };
@@ -182,7 +182,7 @@ fn recovery(connection: &Health) -> News {
     (subject, text)
 }
 
-fn attention(facts: &Facts) -> News {
+fn attention(facts: &TenantFacts) -> News {
     let subject = match facts.issue_count {
         1 => "1 issue needs attention".to_owned(),
         count => format!("{count} issues need attention"),
@@ -247,13 +247,13 @@ mod tests {
     }
 
     /// Each step has the minute, the ERP's state and since when, the issues, and the subject.
-    type Step<'a> = (u64, (HealthState, u64), &'a [u64], Option<&'a str>);
+    type TimelineRow<'a> = (u64, (HealthState, u64), &'a [u64], Option<&'a str>);
 
-    fn play(steps: &[Step<'_>]) {
+    fn play(steps: &[TimelineRow<'_>]) {
         let mut known = Announced::default();
         for &(minute, (state, since), issues, subject) in steps {
             let erp = Health::new(ConnectionId::Outgoing(Destination::Erp), state, Some(0));
-            let facts = Facts {
+            let facts = TenantFacts {
                 now: at(minute),
                 delay: Duration::from_mins(5),
                 connections: vec![Health {
@@ -267,7 +267,7 @@ mod tests {
                     .filter(|since| *since + 5 <= minute)
                     .map(|since| rejected(*since))
                     .collect(),
-                ..Facts::default()
+                ..TenantFacts::default()
             };
             let planned = plan(&known, &facts);
             assert_eq!(
@@ -321,9 +321,9 @@ mod tests {
                     None,
                 ),
             ];
-            let facts = Facts {
+            let facts = TenantFacts {
                 connections,
-                ..Facts::default()
+                ..TenantFacts::default()
             };
             let (notification, announced) = plan(&known, &facts).unwrap();
             assert_eq!(notification.subject, subject);
@@ -355,12 +355,12 @@ mod tests {
                     .rev()
                     .filter(move |issue| issue.position().0 <= at(minute))
             };
-            let facts = Facts {
+            let facts = TenantFacts {
                 now: at(minute),
                 issue_count: until(minute).count().try_into().unwrap(),
                 issues: until(minute - 5).cloned().collect(),
                 is_in_first_pass: minute < 180,
-                ..Facts::default()
+                ..TenantFacts::default()
             };
             if let Some((_, announced)) = plan(&known, &facts) {
                 known = announced;

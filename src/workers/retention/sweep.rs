@@ -18,7 +18,7 @@ use crate::{load_skip_locked, on_db};
 
 crate::token_enum! {
     /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
-    pub enum Step {
+    pub enum SweepStep {
         /// After the key retention: deletes the claim, its operation and the operation's messages.
         Keys = "keys",
         /// After the response TTL: deletes the stored response body. The key stays used.
@@ -28,12 +28,12 @@ crate::token_enum! {
     }
 }
 
-impl Step {
-    fn next(self) -> Option<Step> {
+impl SweepStep {
+    fn next(self) -> Option<SweepStep> {
         match self {
-            Step::Keys => Some(Step::Bodies),
-            Step::Bodies => Some(Step::Deliveries),
-            Step::Deliveries => None,
+            SweepStep::Keys => Some(SweepStep::Bodies),
+            SweepStep::Bodies => Some(SweepStep::Deliveries),
+            SweepStep::Deliveries => None,
         }
     }
 }
@@ -44,7 +44,7 @@ pub struct Batch {
     /// A batch touches the rows of only this tenant.
     pub tenant_id: TenantId,
     /// Which kind of expired data the batch removes.
-    pub step: Step,
+    pub step: SweepStep,
     /// How many keys, response bodies or webhook events were deleted; at most the batch size.
     pub rows: usize,
 }
@@ -54,7 +54,7 @@ pub struct Batch {
 pub struct Sweep {
     now: Timestamp,
     limit: usize,
-    waiting: VecDeque<(TenantId, Step)>,
+    waiting: VecDeque<(TenantId, SweepStep)>,
 }
 
 impl Sweep {
@@ -109,9 +109,9 @@ impl Sweep {
             return Ok(None);
         };
         let rows = db.transaction(LOCK_WAIT, |db| match step {
-            Step::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
-            Step::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
-            Step::Deliveries => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
+            SweepStep::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
+            SweepStep::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
+            SweepStep::Deliveries => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
         })?;
         // A short batch does not end the step: a few locked rows must not postpone all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
@@ -149,16 +149,20 @@ fn bodies_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
         .filter(operations::replay_until.le(now))
 }
 
-fn first_step(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Result<Option<Step>, DbError> {
+fn first_step(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    now: Timestamp,
+) -> Result<Option<SweepStep>, DbError> {
     let due: (bool, bool) = on_db!(&mut *db, conn => diesel::select((
         exists(keys_due(tenant_id, now)),
         exists(bodies_due(tenant_id, now)),
     ))
     .get_result(conn))?;
     Ok(match due {
-        (true, _) => Some(Step::Keys),
-        (_, true) => Some(Step::Bodies),
-        (false, false) => inbox::has_expired(db, tenant_id, now)?.then_some(Step::Deliveries),
+        (true, _) => Some(SweepStep::Keys),
+        (_, true) => Some(SweepStep::Bodies),
+        (false, false) => inbox::has_expired(db, tenant_id, now)?.then_some(SweepStep::Deliveries),
     })
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use order_service::workers::retention::{Batch, Step, Sweep};
+use order_service::workers::retention::{Batch, Sweep, SweepStep};
 use serde_json::Value;
 
 use crate::workers::retention::{
@@ -97,9 +97,9 @@ on_both_databases! {
             let batch;
             (db, batch) = cleaner.await.expect("the cleaner does not panic");
             match batch.expect("the batch is done") {
-                Some(Batch { step: Step::Keys, rows, .. }) => keys += rows,
-                Some(Batch { step: Step::Bodies, rows, .. }) => bodies += rows,
-                Some(Batch { step: Step::Deliveries, .. }) | None => {}
+                Some(Batch { step: SweepStep::Keys, rows, .. }) => keys += rows,
+                Some(Batch { step: SweepStep::Bodies, rows, .. }) => bodies += rows,
+                Some(Batch { step: SweepStep::Deliveries, .. }) | None => {}
             }
             let error = if number % 2 == 0 { "IdempotencyKeyExpired" } else { "DuplicateOrder" };
             for answer in [first, second] {
