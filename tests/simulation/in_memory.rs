@@ -21,7 +21,7 @@ use order_service::order::settlement::{self, History};
 use order_service::problem::Code;
 use order_service::workers::erp_sync::plan as erp_plan;
 use order_service::workers::inbox::plan::{
-    self, Action, EventFacts, EventKind, Facts, OurOrder, ShopFacts, Step,
+    self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder, ShopFacts,
 };
 use rust_decimal::Decimal;
 
@@ -63,7 +63,7 @@ pub struct Service {
     is_exported: bool,
     reopened_version: Option<i64>,
     shipped_at: Option<Timestamp>,
-    used_keys: Vec<Step>,
+    used_keys: Vec<InboxCommand>,
     bug: Option<Bug>,
 }
 
@@ -190,7 +190,7 @@ impl Service {
 
     fn process(&mut self, current: Snapshot, kind: EventKind, shop: &Shop) {
         let key_retention = Duration::from_hours(1_000);
-        let mut facts = Facts {
+        let mut facts = InboxFacts {
             shop: ShopFacts {
                 has_api: true,
                 key_retention,
@@ -206,7 +206,7 @@ impl Service {
             current,
             received_at: self.now,
             now: self.now,
-            ..Facts::default()
+            ..InboxFacts::default()
         };
         let raised = loop {
             if facts
@@ -220,11 +220,11 @@ impl Service {
             let actions = plan::plan(&facts);
             match actions
                 .iter()
-                .find(|action| !matches!(action, Action::Raise(_)))
+                .find(|action| !matches!(action, InboxAction::Raise(_)))
             {
-                Some(Action::Submit(step, body)) => {
+                Some(InboxAction::Submit(step, body)) => {
                     let rejection = self.submit(step, body).err();
-                    let rejection = rejection.map(|why| plan::Rejection {
+                    let rejection = rejection.map(|why| plan::CommandRejection {
                         code: matches!(why, LedgerRejection::Overpayment(_))
                             .then_some(Code::Overpayment),
                         detail: format!("{why:?}"),
@@ -232,10 +232,10 @@ impl Service {
                     facts.results.commands.push((step.clone(), rejection));
                     assert!(facts.results.commands.len() < 100, "the plan does not end");
                 }
-                Some(Action::FetchRefunds) => {
+                Some(InboxAction::FetchRefunds) => {
                     facts.results.refunds = Some(Ok(shop.fetch_refunds()))
                 }
-                Some(Action::Refetch) => facts.results.refetch = Some(Ok(())),
+                Some(InboxAction::Refetch) => facts.results.refetch = Some(Ok(())),
                 Some(other) => panic!("an imported order needs no {other:?}"),
                 None => break actions,
             }
@@ -245,18 +245,18 @@ impl Service {
         if self.bug == Some(Bug::CancelsWhenMarkedRefunded)
             && self.snapshot.stage == Stage::Refunded
         {
-            let _ = self.submit(&Step::Cancel(self.reopened_version), "");
+            let _ = self.submit(&InboxCommand::Cancel(self.reopened_version), "");
         }
         if facts.results.refetch.is_some() {
             self.process(shop.snapshot(), EventKind::Fetched, shop);
         }
     }
 
-    fn store_issues(&mut self, raised: Vec<Action>) {
+    fn store_issues(&mut self, raised: Vec<InboxAction>) {
         let is_raised = |issue: &Issue| {
             raised
                 .iter()
-                .any(|action| matches!(action, Action::Raise(other) if other.is(issue)))
+                .any(|action| matches!(action, InboxAction::Raise(other) if other.is(issue)))
         };
         self.issues.0.retain(|(issue, state)| {
             !issue.code.is_of_inbox()
@@ -264,7 +264,7 @@ impl Service {
                 || (*state == State::Closed && issue.code.is_permanent())
         });
         for action in raised {
-            if let Action::Raise(issue) = action {
+            if let InboxAction::Raise(issue) = action {
                 self.issues.raise(issue);
             }
         }
@@ -294,27 +294,29 @@ impl Service {
         }
     }
 
-    fn submit(&mut self, step: &Step, body: &str) -> Result<(), LedgerRejection> {
+    fn submit(&mut self, step: &InboxCommand, body: &str) -> Result<(), LedgerRejection> {
         if self.used_keys.contains(step) {
             return Ok(());
         }
         match step {
-            Step::Create => unreachable!("the order is imported"),
-            Step::Replace(_) => self.apply(&LedgerEvent::Replaced(Box::new(read(body))))?,
-            Step::Amend(_) => self.apply(&LedgerEvent::Amended(Box::new(read(body))))?,
-            Step::Pay => self.apply(&LedgerEvent::Paid(String::new(), read(body)))?,
-            Step::Refund(id) => self.apply(&LedgerEvent::Refunded(id.clone(), read(body)))?,
-            Step::WithdrawRefund(id) => {
+            InboxCommand::Create => unreachable!("the order is imported"),
+            InboxCommand::Replace(_) => self.apply(&LedgerEvent::Replaced(Box::new(read(body))))?,
+            InboxCommand::Amend(_) => self.apply(&LedgerEvent::Amended(Box::new(read(body))))?,
+            InboxCommand::Pay => self.apply(&LedgerEvent::Paid(String::new(), read(body)))?,
+            InboxCommand::Refund(id) => {
+                self.apply(&LedgerEvent::Refunded(id.clone(), read(body)))?
+            }
+            InboxCommand::WithdrawRefund(id) => {
                 self.apply(&LedgerEvent::RefundDeleted(id.clone()))?;
                 if !self.erp.withdraws_refunds {
                     self.issues.raise(Issue::refund_deleted("", "1", id));
                 }
             }
-            Step::Hold(_) => self.apply(&LedgerEvent::Held(true))?,
-            Step::Release(_) => self.apply(&LedgerEvent::Held(false))?,
-            Step::Fulfil(_) => self.apply(&LedgerEvent::Fulfilled)?,
-            Step::Cancel(_) => self.cancel(CancelledBy::Shop)?,
-            Step::Reopen(_) => {
+            InboxCommand::Hold(_) => self.apply(&LedgerEvent::Held(true))?,
+            InboxCommand::Release(_) => self.apply(&LedgerEvent::Held(false))?,
+            InboxCommand::Fulfil(_) => self.apply(&LedgerEvent::Fulfilled)?,
+            InboxCommand::Cancel(_) => self.cancel(CancelledBy::Shop)?,
+            InboxCommand::Reopen(_) => {
                 self.apply(&LedgerEvent::State(StateEvent::Reopened {
                     is_exported: self.is_exported,
                 }))?;
@@ -383,7 +385,7 @@ impl Service {
     }
 
     pub fn poll(&mut self, sale: &Sale) {
-        let facts = erp_plan::Facts {
+        let facts = erp_plan::SaleFacts {
             order_id: OrderId::from("1"),
             ledger: self.ledger.clone(),
             mappings: Mappings::default(),

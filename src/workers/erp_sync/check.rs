@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::ledger::Comparison;
 use model::payment::Payment;
 
-use super::plan::{Facts, OurPayment};
+use super::plan::{OurPayment, SaleFacts};
 use crate::connectors;
 use crate::connectors::settlement::Bookkeeping;
 use crate::db::{self, Db, DbError, Timestamp};
@@ -34,7 +34,7 @@ pub struct Ours {
     /// Its shipments.
     pub shipments: Vec<ShipmentRow>,
     /// The input of the plan.
-    pub facts: Facts,
+    pub facts: SaleFacts,
     /// Its last check, if this ERP's orders are checked.
     pub check: Option<Check>,
     read_at: Timestamp,
@@ -94,7 +94,7 @@ impl Ours {
             let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
             // An operator may have mapped a product since the poll began.
             let current = connection::find(db, tenant_id, Destination::Erp)?;
-            let facts = Facts {
+            let facts = SaleFacts {
                 mappings: current.as_ref().unwrap_or(erp).read_mappings()?,
                 order_id: row.order_id.clone(),
                 ledger,
@@ -168,11 +168,9 @@ impl Ours {
             }
             let ledger = ledger::load(db, tenant_id, &order)?;
             let capabilities = connectors::capabilities(db, tenant_id)?;
-            let settlement = match comparison
-                .as_ref()
-                .filter(|_| order.version == self.row.version)
-            {
-                Some(comparison) => {
+            let is_order_unchanged = order.version == self.row.version;
+            let settlement = match &comparison {
+                Some(comparison) if is_order_unchanged => {
                     let compared = Compared {
                         tenant_id,
                         order: &order,
@@ -181,7 +179,7 @@ impl Ours {
                     };
                     compared.settle(db, Bookkeeping::read(&erp.options), retention)?
                 }
-                None => Progress::Waiting,
+                _ => Progress::Waiting,
             };
             check.verdict = Verdict::NotChecked;
             of_erp::update(db, tenant_id, &order, |issues| {

@@ -25,7 +25,7 @@ const MAX_SHIPMENTS: usize = 100;
 
 /// Our side of a sale.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct SaleFacts {
     /// The order's id.
     pub order_id: OrderId,
     /// The mappings of the ERP's connection.
@@ -73,7 +73,7 @@ pub enum Action {
 
 /// Returns what has to be done about an order, in order.
 #[must_use]
-pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
+pub fn plan(sale: &ChangedSale, facts: &SaleFacts) -> Vec<Action> {
     let lines = sale.match_lines(facts.ledger.order(), &facts.mappings);
     let mut ledger = facts.ledger.clone();
     let mut actions = shipments(sale, &lines, facts, &mut ledger);
@@ -132,7 +132,7 @@ fn is_short(comparison: &Comparison) -> bool {
 }
 
 /// The sale in terms of the order's lines and payments.
-fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &Facts) -> ErpSale<'a> {
+fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &SaleFacts) -> ErpSale<'a> {
     let goods = |&(line, sold): &Line<'a>| {
         let goods = sold.map(|sold| sold.goods(Some(line))).unwrap_or_default();
         let has_no_delivery = sale.is_finished || (sold.is_none() && sale.books.is_some());
@@ -230,10 +230,12 @@ fn returns(sale: &ChangedSale, lines: &[Line<'_>], ledger: &Ledger) -> Option<Re
     let latest = sale.returns.last()?.clone();
     let item = |(line, sold): &Line<'_>| {
         let qty = ledger.goods_of(line).shipped - sold.filter(|sold| !sold.is_service)?.kept(line);
-        line.line_id
-            .clone()
-            .filter(|_| qty > Decimal::ZERO)
-            .map(|line_id| ShippedLine { line_id, qty })
+        if qty <= Decimal::ZERO {
+            return None;
+        }
+
+        let line_id = line.line_id.clone()?;
+        Some(ShippedLine { line_id, qty })
     };
     Some(Returns {
         latest,
@@ -252,7 +254,7 @@ fn is_service((_, sold): &Line<'_>) -> bool {
 fn shipments(
     sale: &ChangedSale,
     lines: &[Line<'_>],
-    facts: &Facts,
+    facts: &SaleFacts,
     ledger: &mut Ledger,
 ) -> Vec<Action> {
     let mut parcels: Vec<&Parcel> = sale.parcels.iter().collect();
@@ -339,10 +341,12 @@ fn items(
             sold.shipped(Some(parcel.id), line)
         };
         let qty = qty.min(line.qty - recorded);
-        line.line_id
-            .clone()
-            .filter(|_| qty > Decimal::ZERO)
-            .map(|line_id| ShippedLine { line_id, qty })
+        if qty <= Decimal::ZERO {
+            return None;
+        }
+
+        let line_id = line.line_id.clone()?;
+        Some(ShippedLine { line_id, qty })
     };
     lines.iter().filter_map(item).collect()
 }

@@ -1,16 +1,19 @@
-//! Decides what a snapshot of a shop's order leads to. No I/O and no clock.
+//! The inbox's planner: decides what a snapshot of a shop's order leads to. No I/O and no clock.
 //!
-//! [`plan`] compares states instead of reacting to events: it returns what is missing for our order
-//! to match the shop's. So it does not matter how often an event is processed, or which webhooks
-//! were lost. The caller performs the first action that is not [`Action::Raise`], updates the
-//! facts, and plans again until only issues are left. Those are then all the issues of the order.
+//! [`plan`] compares states instead of reacting to events. If the shop's order is paid and our
+//! order has no payment, it returns the command that records the payment. So it does not matter how
+//! often an event is processed, or which webhook events were lost.
+//!
+//! The caller performs the first action that is not [`InboxAction::Raise`], updates the facts, and
+//! plans again until only issues are left. Those replace the issues that the inbox had raised for
+//! the order, so an issue ends unless the plan raises it again or *keeps* it.
 
 use std::fmt;
 use std::time::Duration;
 
 use chrono::NaiveDate;
 use connector::shop::{ShopRefund, Snapshot, Stage};
-use model::ledger::Ledger;
+use model::ledger::{Ledger, OrderState};
 
 use crate::connectors::Capabilities;
 use crate::db::Timestamp;
@@ -19,6 +22,7 @@ use crate::issues::{Issue, IssueCode, State};
 use crate::problem::Code;
 
 mod changes;
+mod event;
 mod import;
 mod lifecycle;
 mod payment;
@@ -30,7 +34,7 @@ mod tests;
 
 /// Everything that a plan depends on.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct InboxFacts {
     /// The shop's settings.
     pub shop: ShopFacts,
     /// What the tenant's ERP can do.
@@ -54,26 +58,26 @@ pub struct Facts {
     /// The database's time.
     pub now: Timestamp,
     /// The results of the actions performed for this event so far.
-    pub results: Results,
+    pub results: ActionResults,
 }
 
-impl Facts {
-    /// Whether the shop has deducted goods for an order that may yet become a purchase.
+impl InboxFacts {
+    /// Whether the shop has deducted goods from its stock for an order that is not imported, but
+    /// may yet become a purchase. The ERP does not know of those goods, so the stock sync subtracts
+    /// them.
     pub(super) fn holds_stock(&self) -> bool {
-        let Facts {
-            current,
-            shop,
-            ours,
-            ..
-        } = self;
+        let current = &self.current;
+        if !current.stock_deducted || current.deleted || self.ours.is_some() {
+            return false;
+        }
+
         let may_be_purchased =
-            matches!(current.stage, Stage::Open | Stage::Failed | Stage::Unknown)
-                && !current.deleted;
-        let is_before_first_day = current
+            matches!(current.stage, Stage::Open | Stage::Failed | Stage::Unknown);
+        let began_before_first_day = current
             .created_at
-            .zip(shop.first_day)
-            .is_some_and(|(at, day)| at.date() < day);
-        current.stock_deducted && ours.is_none() && may_be_purchased && !is_before_first_day
+            .is_some_and(|at| self.shop.is_before_first_day(at));
+
+        may_be_purchased && !began_before_first_day
     }
 }
 
@@ -92,6 +96,14 @@ pub struct ShopFacts {
     pub reading_changed_at: Option<Timestamp>,
     /// For how long idempotency keys, and the refund markers of version 0.1, are kept.
     pub key_retention: Duration,
+}
+
+impl ShopFacts {
+    /// Whether a moment lies before the first day whose orders are imported.
+    fn is_before_first_day(&self, moment: Timestamp) -> bool {
+        self.first_day
+            .is_some_and(|first_day| moment.date() < first_day)
+    }
 }
 
 /// What a plan needs to know of the event.
@@ -163,33 +175,45 @@ impl OurOrder {
     fn is_active(&self) -> bool {
         self.ledger.state().is_active()
     }
+
+    /// Whether the ERP has the order as an active sale, or the order is on its way there.
+    fn is_in_erp_or_on_its_way(&self) -> bool {
+        let state = self.ledger.state();
+        state.is_in_erp() || state == OrderState::Accepted
+    }
+
+    /// Whether the shop's refund with this id was recorded by a command.
+    fn has_refund(&self, refund_id: &str) -> bool {
+        self.refunds.iter().any(|(id, _)| id == refund_id)
+    }
 }
 
-/// The results of actions. A lookup is `None` until it was tried; its error is a message.
+/// The results of actions. A request to the shop is `None` until it was made, and its error is a
+/// message for the operator.
 #[derive(Clone, Debug, Default)]
-pub struct Results {
+pub struct ActionResults {
     /// Each submitted command, and its rejection if there was one.
-    pub commands: Vec<(Step, Option<Rejection>)>,
-    /// The result of [`Action::Refetch`].
+    pub commands: Vec<(InboxCommand, Option<CommandRejection>)>,
+    /// The result of [`InboxAction::Refetch`].
     pub refetch: Option<Result<(), String>>,
-    /// The result of [`Action::FetchRefunds`].
+    /// The result of [`InboxAction::FetchRefunds`].
     pub refunds: Option<Result<Vec<ShopRefund>, String>>,
-    /// The result of [`Action::FetchPurchaseDate`].
+    /// The result of [`InboxAction::FetchPurchaseDate`].
     pub purchase_date: Option<Result<Option<Timestamp>, String>>,
 }
 
 /// Why a command was not executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rejection {
+pub struct CommandRejection {
     /// The error code; `None` if the command succeeded, but its effect is gone.
     pub code: Option<Code>,
     /// The explanation that an issue shows to the operator.
     pub detail: String,
 }
 
-/// A command of the inbox.
+/// A command that the inbox submits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum InboxCommand {
     /// `orders.create`.
     Create,
     /// `orders.put` on this version of the order.
@@ -215,32 +239,32 @@ pub enum Step {
     Refund(String),
 }
 
-impl fmt::Display for Step {
-    /// The step's part of the idempotency key. Frozen: a retry finds its earlier effect by it.
+impl fmt::Display for InboxCommand {
+    /// The command's part of the idempotency key. Frozen: a retry finds its earlier effect by it.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::Create => formatter.write_str("create"),
-            Step::Replace(version) => write!(formatter, "change-{version}"),
-            Step::Pay => formatter.write_str("paid"),
-            Step::Amend(version) => write!(formatter, "amend-{version}"),
-            Step::Cancel(None) => formatter.write_str("cancel"),
-            Step::Cancel(Some(version)) => write!(formatter, "cancel-{version}"),
-            Step::Reopen(None) => formatter.write_str("reopen"),
-            Step::Reopen(Some(version)) => write!(formatter, "reopen-{version}"),
-            Step::Fulfil(version) => write!(formatter, "fulfil-{version}"),
-            Step::Hold(version) => write!(formatter, "hold-{version}"),
-            Step::Release(version) => write!(formatter, "release-{version}"),
-            Step::WithdrawRefund(id) => write!(formatter, "withdraw-{id}"),
-            Step::Refund(id) => write!(formatter, "refund-{id}"),
+            InboxCommand::Create => formatter.write_str("create"),
+            InboxCommand::Replace(version) => write!(formatter, "change-{version}"),
+            InboxCommand::Pay => formatter.write_str("paid"),
+            InboxCommand::Amend(version) => write!(formatter, "amend-{version}"),
+            InboxCommand::Cancel(None) => formatter.write_str("cancel"),
+            InboxCommand::Cancel(Some(version)) => write!(formatter, "cancel-{version}"),
+            InboxCommand::Reopen(None) => formatter.write_str("reopen"),
+            InboxCommand::Reopen(Some(version)) => write!(formatter, "reopen-{version}"),
+            InboxCommand::Fulfil(version) => write!(formatter, "fulfil-{version}"),
+            InboxCommand::Hold(version) => write!(formatter, "hold-{version}"),
+            InboxCommand::Release(version) => write!(formatter, "release-{version}"),
+            InboxCommand::WithdrawRefund(id) => write!(formatter, "withdraw-{id}"),
+            InboxCommand::Refund(id) => write!(formatter, "refund-{id}"),
         }
     }
 }
 
 /// Something to do about an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum InboxAction {
     /// Submit a command with this JSON body.
-    Submit(Step, String),
+    Submit(InboxCommand, String),
     /// Fetch the order from the shop, and queue it as an event.
     Refetch,
     /// Fetch the lines and dates of the order's refunds.
@@ -251,199 +275,109 @@ pub enum Action {
     Raise(Issue),
 }
 
-/// Returns what has to be done about an order, in order.
+/// Returns what has to be done about an order, in the sequence in which to do it.
 #[must_use]
-pub fn plan(facts: &Facts) -> Vec<Action> {
-    let mut plan = Plan {
+pub fn plan(facts: &InboxFacts) -> Vec<InboxAction> {
+    let mut planner = InboxPlanner {
         facts,
         actions: Vec::new(),
     };
-    plan.check_event();
-    let current = &facts.current;
-    if current.status.is_empty() && !current.deleted {
-        // Keep the order's issues: its snapshot has expired, so nothing can be decided.
-        plan.keep_order_issues();
-        return plan.actions;
+
+    planner.check_event();
+
+    // The event brought no snapshot, and the stored one has expired. Nothing can be decided about
+    // the order, so its issues stay as they are.
+    let has_no_snapshot = facts.current.status.is_empty() && !facts.current.deleted;
+    if has_no_snapshot {
+        planner.keep_order_issues();
+        return planner.actions;
     }
+
     match &facts.ours {
-        None => plan.import(),
-        Some(ours) if plan.is_id_reused(ours) => plan.block_reused_id(),
-        Some(ours) => plan.update(ours),
+        None => planner.plan_import(),
+        Some(ours) if planner.is_id_reused(ours) => planner.block_reused_id(),
+        Some(ours) => planner.plan_update(ours),
     }
-    plan.actions
+    planner.actions
 }
 
-struct Plan<'a> {
-    facts: &'a Facts,
-    actions: Vec<Action>,
+/// The subject of an issue about two snapshots that contradict each other and have the same date.
+const SAME_SECOND: &str = "same-second";
+
+/// Collects the actions of one call of [`plan`]. The rules are in the submodules, by subject.
+struct InboxPlanner<'a> {
+    facts: &'a InboxFacts,
+    actions: Vec<InboxAction>,
 }
 
-impl<'a> Plan<'a> {
-    /// Handles an event whose payload was not applied.
-    fn check_event(&mut self) {
-        let Facts {
-            event,
-            previous,
-            current,
-            ..
-        } = self.facts;
-        match &event.kind {
-            EventKind::Unreadable(detail) => {
-                self.raise(Issue::new(IssueCode::EventUnreadable).detail(detail))
-            }
-            EventKind::Stale(stale) => self.check_stale(stale),
-            EventKind::FetchRequested => self.refetch(),
-            _ => {}
-        }
-        if !matches!(
-            event.kind,
-            EventKind::Placed | EventKind::Updated | EventKind::Fetched
-        ) {
-            self.keep(&[IssueCode::EventUnreadable]);
-        }
-        let is_newer = previous
-            .as_ref()
-            .is_none_or(|previous| current.modified_at > previous.modified_at);
-        if !(is_newer && current.modified_at.is_some()
-            || matches!(event.kind, EventKind::Fetched | EventKind::Confirmed))
-        {
-            self.keep(&[IssueCode::StaleSnapshot]);
-        }
-    }
-
-    /// A stale snapshot was usually just overtaken, but the shop's clock may have been put back.
-    fn check_stale(&mut self, stale: &Snapshot) {
-        let date = stale
-            .modified_at
-            .map(crate::db::rfc3339)
-            .unwrap_or_default();
-        let issue = |what: &str| {
-            Issue::new(IssueCode::StaleSnapshot)
-                .subject(&date)
-                .value(what)
-        };
-        match (&self.facts.results.refetch, self.what_it_adds(stale)) {
-            (None, _) if self.facts.shop.has_api => self.actions.push(Action::Refetch),
-            (None, Some(what)) => self.raise(issue(what)),
-            (Some(Err(error)), what) => self.raise(issue(what.unwrap_or("a state")).detail(error)),
-            (None, None) | (Some(Ok(())), _) => {}
-        }
-    }
-
-    fn what_it_adds(&self, stale: &Snapshot) -> Option<&'static str> {
-        let current = &self.facts.current;
-        let ours = self.facts.ours.as_ref();
-        let is_cancellation = stale.stage == Stage::Cancelled && current.stage != Stage::Cancelled;
-        if ours.is_none()
-            && stale.stage == Stage::Purchased
-            && matches!(current.stage, Stage::Open | Stage::Failed)
-        {
-            Some("a purchase")
-        } else if stale.payment.is_some() && current.payment.is_none() {
-            Some("a payment")
-        } else if stale
-            .refund_ids
-            .iter()
-            .any(|id| !current.refund_ids.contains(id))
-        {
-            Some("a refund")
-        } else if is_cancellation && ours.is_some_and(OurOrder::is_active) {
-            Some("a cancellation")
-        } else {
-            None
-        }
-    }
-
-    fn is_id_reused(&self, ours: &OurOrder) -> bool {
-        let identities = ours
-            .identity
-            .as_ref()
-            .zip(self.facts.current.identity.as_ref());
-        self.has(IssueCode::OrderIdReused)
-            || identities.is_some_and(|(ours, theirs)| ours != theirs)
-    }
-
-    /// A cancellation or refund of the new order would hit the old order's customer.
-    fn block_reused_id(&mut self) {
-        let current = &self.facts.current;
-        // A purchase raises a new issue, even if an operator closed the one raised at checkout.
-        let subject = if current.stage == Stage::Purchased {
-            "purchased"
-        } else {
-            ""
-        };
-        let is_known = self
-            .all(IssueCode::OrderIdReused)
-            .any(|(issue, _)| issue.subject == subject);
-        if !is_known && (current.stage == Stage::Purchased || !self.has(IssueCode::OrderIdReused)) {
-            self.raise(
-                Issue::new(IssueCode::OrderIdReused)
-                    .subject(subject)
-                    .value(&current.status),
-            );
-        }
-        self.keep_order_issues();
-    }
-
-    /// Submits a command, unless that was done for this event. In that case its effect is missing
-    /// from the facts, and the reason is returned.
-    fn submit(&mut self, step: Step, body: &impl ToString) -> Option<Rejection> {
-        let Some((_, rejection)) = self
-            .facts
-            .results
-            .commands
-            .iter()
-            .find(|(done, _)| *done == step)
-        else {
-            let action = Action::Submit(step, body.to_string());
-            if !self.actions.contains(&action) {
-                self.actions.push(action);
-            }
+impl<'a> InboxPlanner<'a> {
+    /// Plans a command and returns `None`, unless the command was already submitted for this event.
+    ///
+    /// A rule asks for a command only while its effect is missing. So if the command was already
+    /// submitted, it has not worked. It is not repeated, and the reason is returned.
+    fn submit(&mut self, command: InboxCommand, body: &impl ToString) -> Option<CommandRejection> {
+        let mut submitted = self.facts.results.commands.iter();
+        let Some((_, rejection)) = submitted.find(|(earlier, _)| *earlier == command) else {
+            self.add_once(InboxAction::Submit(command, body.to_string()));
             return None;
         };
-        let detail = if matches!(step, Step::Cancel(_)) {
-            "The ERP does not cancel it."
-        } else {
-            "The command had no effect."
+
+        if let Some(rejection) = rejection {
+            return Some(rejection.clone());
+        }
+
+        // The command was accepted, and yet its effect is missing.
+        let detail = match command {
+            InboxCommand::Cancel(_) => "The ERP does not cancel it.",
+            _ => "The command had no effect.",
         };
-        Some(rejection.clone().unwrap_or_else(|| Rejection {
+        Some(CommandRejection {
             code: None,
             detail: detail.to_owned(),
-        }))
+        })
     }
 
-    /// Whether a command of this kind was submitted for this event.
-    fn has_submitted(&self, is_meant: impl Fn(&Step) -> bool) -> bool {
-        self.facts
-            .results
-            .commands
-            .iter()
-            .any(|(step, _)| is_meant(step))
+    /// Whether a matching command was already submitted for this event, accepted or not.
+    fn has_submitted(&self, is_match: impl Fn(&InboxCommand) -> bool) -> bool {
+        let submitted = &self.facts.results.commands;
+        submitted.iter().any(|(command, _)| is_match(command))
     }
 
-    /// Fetches the order once, if the shop has an API.
+    /// Plans an action, unless it is planned already.
+    fn add_once(&mut self, action: InboxAction) {
+        if !self.actions.contains(&action) {
+            self.actions.push(action);
+        }
+    }
+
+    /// Plans to fetch the order again, if the shop has an API and this event has not tried yet.
     fn refetch(&mut self) {
         if self.facts.shop.has_api && self.facts.results.refetch.is_none() {
-            self.actions.push(Action::Refetch);
+            self.actions.push(InboxAction::Refetch);
         }
     }
 
+    /// Adds an issue to the plan. Of two issues with the same code and subject, the first counts.
     fn raise(&mut self, issue: Issue) {
-        let is_same = |action: &Action| match action {
-            Action::Raise(other) => other.is(&issue),
-            _ => false,
-        };
-        if !self.actions.iter().any(is_same) {
-            self.actions.push(Action::Raise(issue));
+        if !self.has_raised(|other| other.is(&issue)) {
+            self.actions.push(InboxAction::Raise(issue));
         }
     }
 
-    /// Leaves the existing issues with these codes as they are.
-    fn keep(&mut self, codes: &[IssueCode]) {
-        self.keep_where(|issue, _| codes.contains(&issue.code));
+    /// Whether this plan has raised or kept a matching issue so far.
+    fn has_raised(&self, is_match: impl Fn(&Issue) -> bool) -> bool {
+        self.actions
+            .iter()
+            .any(|action| matches!(action, InboxAction::Raise(issue) if is_match(issue)))
     }
 
-    fn keep_where(&mut self, is_kept: impl Fn(&Issue, State) -> bool) {
+    /// Leaves the stored issues with these codes as they are. An issue that is not kept ends.
+    fn keep_issues(&mut self, codes: &[IssueCode]) {
+        self.keep_issues_where(|issue, _| codes.contains(&issue.code));
+    }
+
+    /// Leaves the matching stored issues as they are, by raising them again.
+    fn keep_issues_where(&mut self, is_kept: impl Fn(&Issue, State) -> bool) {
         for (issue, state) in &self.facts.issues {
             if is_kept(issue, *state) {
                 self.raise(issue.clone());
@@ -451,38 +385,34 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Keeps all issues except those about events.
+    /// Keeps the stored issues about the order itself, but not those about one of its events.
     fn keep_order_issues(&mut self) {
-        self.keep_where(|issue, _| !issue.code.is_about_event());
+        self.keep_issues_where(|issue, _| !issue.code.is_about_event());
     }
 
-    fn all(&self, code: IssueCode) -> impl Iterator<Item = &'a (Issue, State)> + use<'a> {
+    /// The stored issues with this code, open or closed.
+    fn stored_issues(&self, code: IssueCode) -> impl Iterator<Item = &'a (Issue, State)> + use<'a> {
         self.facts
             .issues
             .iter()
             .filter(move |(issue, _)| issue.code == code)
     }
 
-    fn has(&self, code: IssueCode) -> bool {
-        self.all(code).next().is_some()
+    /// Whether an issue with this code is stored, open or closed.
+    fn has_issue(&self, code: IssueCode) -> bool {
+        self.stored_issues(code).next().is_some()
     }
 
-    fn find(&self, code: IssueCode, state: State) -> Option<&'a Issue> {
-        self.all(code)
-            .find(|(_, found)| *found == state)
+    /// Whether an operator has closed an issue with this code.
+    fn has_closed_issue(&self, code: IssueCode) -> bool {
+        self.stored_issues(code)
+            .any(|(_, state)| *state == State::Closed)
+    }
+
+    /// The first stored issue with this code that is still open.
+    fn open_issue(&self, code: IssueCode) -> Option<&'a Issue> {
+        self.stored_issues(code)
+            .find(|(_, state)| *state == State::Open)
             .map(|(issue, _)| issue)
-    }
-
-    /// When the shop made the change that led to `current`, at the latest.
-    fn changed_at(&self) -> Timestamp {
-        let Facts {
-            current,
-            received_at,
-            ..
-        } = self.facts;
-        current
-            .modified_at
-            .filter(|_| !current.deleted)
-            .map_or(*received_at, |at| at.min(*received_at))
     }
 }

@@ -8,7 +8,8 @@ use futures_util::FutureExt;
 use model::order::id::ORDER_ID;
 
 use super::plan::{
-    Action, EventFacts, EventKind, Facts, OurOrder, Rejection, ShopFacts, Step, plan,
+    CommandRejection, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder,
+    ShopFacts, plan,
 };
 use super::staleness::{self, Applied};
 use super::{Inbox, connector_of};
@@ -64,37 +65,33 @@ impl Inbox {
     /// A temporary failure. The event stays pending, and is processed again from its start.
     pub(super) async fn process_shop(&self, shop: &Shop) -> Result<(), Problem> {
         for _ in 0..BATCH {
-            // The row is read again, because an operator may have paused the shop or changed it.
-            let next = self.read(shop, |db, shop| {
-                let shop = shop::find(db, &shop.tenant_id, &shop.channel)?
-                    .filter(|shop| shop.paused_at.is_none());
-                let Some(shop) = shop else { return Ok(None) };
-                let Some(event) = events::next(db, &shop)? else {
-                    return Ok(None);
-                };
-                Ok(Some((internal::owner(db, &shop.key_hash)?, shop, event)))
-            });
-            let Some((principal, shop, event)) = next.await.map_err(|error| unavailable(&error))?
-            else {
+            let next = self.read(shop, next_event).await;
+            let Some((principal, shop, event)) = next.map_err(|error| unavailable(&error))? else {
                 break;
             };
+
             let connector =
                 connector_of(&shop).map_err(|error| Problem::unavailable(error.message, 1))?;
-            let job = Job {
+            let job = EventJob {
                 inbox: self,
                 shop: &shop,
                 connector,
                 principal: &principal,
                 event: &event,
             };
+
+            // A bug or a panic defers only this event, so that the shop's other orders go on. A
+            // temporary failure, such as that of the database, stops the whole batch.
             let failure = match AssertUnwindSafe(Box::pin(job.run())).catch_unwind().await {
                 Ok(Ok(())) => continue,
-                Ok(Err(problem)) if problem.code == Code::Unauthenticated => {
-                    IssueCode::ShopKeyRevoked
-                }
-                Ok(Err(problem)) if problem.code != Code::InternalError => return Err(problem),
-                Ok(Err(_)) | Err(_) => IssueCode::InternalError,
+                Ok(Err(problem)) => match problem.code {
+                    Code::Unauthenticated => IssueCode::ShopKeyRevoked,
+                    Code::InternalError => IssueCode::InternalError,
+                    _ => return Err(problem),
+                },
+                Err(_panic) => IssueCode::InternalError,
             };
+
             job.defer(failure)
                 .await
                 .map_err(|error| unavailable(&error))?;
@@ -103,8 +100,27 @@ impl Inbox {
     }
 }
 
+/// The shop's next due event, with the shop's current row and the client that submits its commands.
+/// `None` if no event is due, or if the shop is paused or removed.
+fn next_event(db: &mut Db, shop: &Shop) -> Result<Option<(Principal, Shop, Event)>, DbError> {
+    // The row is read again, because an operator may have paused the shop or changed it.
+    let Some(shop) = shop::find(db, &shop.tenant_id, &shop.channel)? else {
+        return Ok(None);
+    };
+    if shop.paused_at.is_some() {
+        return Ok(None);
+    }
+
+    let Some(event) = events::next(db, &shop)? else {
+        return Ok(None);
+    };
+
+    let principal = internal::owner(db, &shop.key_hash)?;
+    Ok(Some((principal, shop, event)))
+}
+
 /// The processing of one event.
-struct Job<'a> {
+struct EventJob<'a> {
     inbox: &'a Inbox,
     shop: &'a Shop,
     connector: &'static dyn ShopConnector,
@@ -112,52 +128,62 @@ struct Job<'a> {
     event: &'a Event,
 }
 
-impl Job<'_> {
+impl EventJob<'_> {
+    /// Plans, performs the first action, and plans again, until only issues are left. Then commits
+    /// those issues together with the snapshot.
     async fn run(&self) -> Result<(), Problem> {
-        let Some(key) = self
-            .event
-            .order_key()
-            .filter(|_| self.topic_of(self.event) != Topic::Unrelated)
-        else {
+        let Some(key) = self.order_key() else {
             return self
                 .complete_without_order()
                 .await
                 .map_err(|error| unavailable(&error));
         };
+
         let (mut facts, mut row, is_repeat) = self.load_snapshots(&key).await?;
+
         for _ in 0..MAX_ACTIONS {
-            if !self
+            let is_still_next = self
                 .refresh(&key, &row, &mut facts)
                 .await
-                .map_err(|error| unavailable(&error))?
-            {
+                .map_err(|error| unavailable(&error))?;
+            if !is_still_next {
                 return Ok(());
             }
-            let mut raised = Vec::new();
-            let next = plan(&facts).into_iter().find_map(|action| match action {
-                Action::Raise(issue) => {
-                    raised.push(issue);
-                    None
+
+            let raised = match next_task(plan(&facts)) {
+                NextTask::Perform(action) => {
+                    self.perform(action, &key, &mut facts).await?;
+                    continue;
                 }
-                action => Some(action),
-            });
-            if let Some(action) = next {
-                self.perform(action, &key, &mut facts).await?;
-                continue;
-            }
+                NextTask::Commit(raised) => raised,
+            };
+
+            // Remember which of the shop's orders was imported, to notice if its id is reused.
             if facts.ours.is_some() && row.identity.is_none() {
                 row.identity.clone_from(&facts.current.identity);
             }
+
             return Box::pin(self.commit(key, row, is_repeat, facts, raised))
                 .await
                 .map_err(|error| unavailable(&error));
         }
+
         Err(unavailable(&DbError::Bug(format!(
             "the plan for event {} does not end",
             self.event.event_id
         ))))
     }
 
+    /// The order that the event is about. `None` if it names none, or is about something else, such
+    /// as a product.
+    fn order_key(&self) -> Option<OrderKey> {
+        if self.topic_of(self.event) == Topic::Unrelated {
+            return None;
+        }
+        self.event.order_key()
+    }
+
+    /// What an event is about. Only a webhook event has a topic: any other counts as an update.
     fn topic_of(&self, event: &Event) -> Topic {
         if event.source == Source::Webhook {
             self.connector.classify(&event.topic)
@@ -173,11 +199,15 @@ impl Job<'_> {
 
     /// Returns the facts that do not change while the event is processed, the row to store, and
     /// whether the event repeats the stored snapshot.
-    async fn load_snapshots(&self, key: &OrderKey) -> Result<(Facts, ShopOrder, bool), Problem> {
+    async fn load_snapshots(
+        &self,
+        key: &OrderKey,
+    ) -> Result<(InboxFacts, ShopOrder, bool), Problem> {
         let first_day = self
             .connector
             .first_day(&self.shop.settings)
             .map_err(|error| Problem::unavailable(error, 1))?;
+
         let key_copy = key.clone();
         let ttl = self.inbox.response_ttl;
         let loaded = self.inbox.read(self.shop, move |db, shop| {
@@ -190,6 +220,7 @@ impl Job<'_> {
         });
         let (stored, latest, restored_at, erp, is_notified) =
             loaded.await.map_err(|error| unavailable(&error))?;
+
         let event = self.event;
         let is_repeat = stored
             .as_ref()
@@ -208,7 +239,8 @@ impl Job<'_> {
             current,
             kind,
         } = staleness::apply(stored, event, self.topic_of(event), incoming);
-        let facts = Facts {
+
+        let facts = InboxFacts {
             shop: ShopFacts {
                 channel: self.shop.channel.clone(),
                 has_api: self.shop.url.is_some(),
@@ -228,23 +260,27 @@ impl Job<'_> {
             current,
             received_at: row.received_at,
             restored_at,
-            ..Facts::default()
+            ..InboxFacts::default()
         };
         Ok((facts, row, is_repeat))
     }
 
-    /// The snapshot in the order's last event, if that is still pending and is going to be applied.
+    /// The snapshot in the order's latest event, if that event waits behind the one that is being
+    /// processed, and its snapshot is going to be applied.
     fn queued_snapshot(&self, latest: &Event, current: &Snapshot) -> Option<Snapshot> {
-        if latest.event_id == self.event.event_id
-            || latest.due_at.is_none()
-            || self.topic_of(latest) == Topic::Unrelated
-        {
+        let is_waiting = latest.event_id != self.event.event_id && latest.due_at.is_some();
+        if !is_waiting || self.topic_of(latest) == Topic::Unrelated {
             return None;
         }
+
         let queued = self.parse(&latest.body).ok()?;
+
+        // The shop may have given the id to another order.
         let is_same_order = queued.identity.is_none() || queued.identity == current.identity;
-        let is_newer = queued.deleted || queued.modified_at >= current.modified_at;
-        (is_same_order && is_newer).then_some(queued)
+        // A deletion has no date, and always applies.
+        let will_apply = queued.deleted || queued.modified_at >= current.modified_at;
+
+        (is_same_order && will_apply).then_some(queued)
     }
 
     /// Reads our order and its issues. Returns `false` if the event is not its order's next one any
@@ -253,7 +289,7 @@ impl Job<'_> {
         &self,
         key: &OrderKey,
         row: &ShopOrder,
-        facts: &mut Facts,
+        facts: &mut InboxFacts,
     ) -> Result<bool, DbError> {
         let key = key.clone();
         let identity = row.identity.clone();
@@ -266,7 +302,9 @@ impl Job<'_> {
                 .map(|order| load_our_order(db, &key, order, identity, now))
                 .transpose()?;
             let issues = issues::of_order(db, &key)?;
-            // Checked last: if the event is still next, no later event has touched what was read.
+
+            // The queue is read last. If this event is still the order's next one, no later event
+            // has touched what was read above.
             Ok((
                 now,
                 ours,
@@ -276,42 +314,47 @@ impl Job<'_> {
             ))
         });
         let (now, ours, updated_at, issues, next) = loaded.await?;
+
         if facts.previous.is_none()
-            && row
-                .modified_at
-                .zip(updated_at)
-                .is_some_and(|(theirs, ours)| self.is_known_from_before(theirs, ours))
+            && let (Some(modified_at), Some(our_updated_at)) = (row.modified_at, updated_at)
+            && self.is_forgotten_snapshot(modified_at, our_updated_at)
         {
             facts.previous = Some(facts.current.clone());
         }
+
         facts.now = now;
         facts.ours = ours;
         facts.issues = issues;
         Ok(next.as_ref() == Some(&self.event.event_id))
     }
 
-    /// Version 0.1 kept nothing of an order after the response TTL, and each poll of a quiet shop
-    /// returns its last order. Such a snapshot is no news.
-    fn is_known_from_before(&self, modified_at: Timestamp, our_updated_at: Timestamp) -> bool {
-        self.event.source == Source::Poll
-            && modified_at + self.inbox.response_ttl <= self.event.received_at
-            && modified_at < our_updated_at
+    /// Whether a poll has brought a snapshot that was processed long ago, although no record of it
+    /// is left. Version 0.1 kept nothing of a snapshot after the response TTL, and each poll of a
+    /// quiet shop returns its last order again.
+    fn is_forgotten_snapshot(&self, modified_at: Timestamp, our_updated_at: Timestamp) -> bool {
+        let is_older_than_ttl = modified_at + self.inbox.response_ttl <= self.event.received_at;
+        let our_order_is_newer = modified_at < our_updated_at;
+
+        self.event.source == Source::Poll && is_older_than_ttl && our_order_is_newer
     }
 
+    /// Performs an action, and notes its result in the facts for the next plan. A rejection or a
+    /// failure of the shop is such a result, and no error.
     async fn perform(
         &self,
-        action: Action,
+        action: InboxAction,
         key: &OrderKey,
-        facts: &mut Facts,
+        facts: &mut InboxFacts,
     ) -> Result<(), Problem> {
         let order_id = key.external_order_id.as_str();
         let api = || self.inbox.apis.open(self.shop);
+
         match action {
-            Action::Submit(step, body) => {
-                let rejection = self.submit(&step, body, facts.ours.as_ref()).await?;
-                facts.results.commands.push((step, rejection));
+            InboxAction::Submit(command, body) => {
+                let rejection = self.submit(&command, body, facts.ours.as_ref()).await?;
+                facts.results.commands.push((command, rejection));
             }
-            Action::Refetch => {
+            InboxAction::Refetch => {
                 let fetched = match api() {
                     Ok(api) => self
                         .inbox
@@ -322,7 +365,7 @@ impl Job<'_> {
                 };
                 facts.results.refetch = Some(fetched.map_err(|error| error.message));
             }
-            Action::FetchRefunds => {
+            InboxAction::FetchRefunds => {
                 let fetch = async {
                     let (_, currency) = facts
                         .current
@@ -337,27 +380,31 @@ impl Job<'_> {
                 };
                 facts.results.refunds = Some(fetch.await);
             }
-            Action::FetchPurchaseDate => {
+            InboxAction::FetchPurchaseDate => {
                 let fetch = async { api()?.purchased_at(order_id).await };
                 facts.results.purchase_date = Some(fetch.await.map_err(|error| error.message));
             }
-            Action::Raise(_) => {}
+            InboxAction::Raise(_) => {}
         }
         Ok(())
     }
 
+    /// Submits a command as the shop's client, and returns its rejection if there is one.
     async fn submit(
         &self,
-        step: &Step,
+        command: &InboxCommand,
         body: String,
         ours: Option<&OurOrder>,
-    ) -> Result<Option<Rejection>, Problem> {
+    ) -> Result<Option<CommandRejection>, Problem> {
         let trace_id = self.event.trace_id().to_owned();
         let request = CommandRequest {
             body: body.into_bytes(),
             trace_id,
             ..CommandRequest::default()
         };
+
+        // Most commands name the order in their path. An edit also names the version that it is
+        // for.
         let of_order = |request, version: Option<&i64>| CommandRequest {
             parameters: ours
                 .iter()
@@ -366,87 +413,97 @@ impl Job<'_> {
             if_match: version.map(|version| format!("\"{version}\"")),
             ..request
         };
-        match step {
-            Step::Create => self.submit_as::<CreateOrder>(step, request).await,
-            Step::Pay => self.submit_as::<CreatePayment>(step, request).await,
-            Step::Refund(_) => self.submit_as::<CreateRefund>(step, request).await,
-            Step::Replace(version) => {
-                self.submit_as::<PutOrder>(step, of_order(request, Some(version)))
+
+        match command {
+            InboxCommand::Create => self.submit_as::<CreateOrder>(command, request).await,
+            InboxCommand::Pay => self.submit_as::<CreatePayment>(command, request).await,
+            InboxCommand::Refund(_) => self.submit_as::<CreateRefund>(command, request).await,
+            InboxCommand::Replace(version) => {
+                self.submit_as::<PutOrder>(command, of_order(request, Some(version)))
                     .await
             }
-            Step::Amend(version) => {
-                self.submit_as::<AmendOrder>(step, of_order(request, Some(version)))
+            InboxCommand::Amend(version) => {
+                self.submit_as::<AmendOrder>(command, of_order(request, Some(version)))
                     .await
             }
-            Step::Cancel(_) => {
-                self.submit_as::<CancelOrder>(step, of_order(request, None))
+            InboxCommand::Cancel(_) => {
+                self.submit_as::<CancelOrder>(command, of_order(request, None))
                     .await
             }
-            Step::Reopen(_) => {
-                self.submit_as::<ReopenOrder>(step, of_order(request, None))
+            InboxCommand::Reopen(_) => {
+                self.submit_as::<ReopenOrder>(command, of_order(request, None))
                     .await
             }
-            Step::Fulfil(_) => {
-                self.submit_as::<FulfilOrder>(step, of_order(request, None))
+            InboxCommand::Fulfil(_) => {
+                self.submit_as::<FulfilOrder>(command, of_order(request, None))
                     .await
             }
-            Step::Hold(_) | Step::Release(_) => {
-                self.submit_as::<HoldOrder>(step, of_order(request, None))
+            InboxCommand::Hold(_) | InboxCommand::Release(_) => {
+                self.submit_as::<HoldOrder>(command, of_order(request, None))
                     .await
             }
-            Step::WithdrawRefund(_) => {
-                self.submit_as::<WithdrawRefund>(step, of_order(request, None))
+            InboxCommand::WithdrawRefund(_) => {
+                self.submit_as::<WithdrawRefund>(command, of_order(request, None))
                     .await
             }
         }
     }
 
-    /// Submits a command under the key `channel:order:step:attempt`, a frozen format.
+    /// Submits a command under the key `channel:order:command:attempt`, a frozen format.
     ///
     /// A key that was rejected or used for another body is spent, and the next attempt is tried.
     /// That cannot duplicate an effect: orders, payments and refunds are unique by their ids in the
     /// shop.
     async fn submit_as<C: Command + Clone>(
         &self,
-        step: &Step,
+        command: &InboxCommand,
         request: CommandRequest,
-    ) -> Result<Option<Rejection>, Problem> {
-        let rejected = |problem: Problem| Rejection {
+    ) -> Result<Option<CommandRejection>, Problem> {
+        let rejected = |problem: Problem| CommandRejection {
             code: Some(problem.code),
             detail: problem.detail,
         };
         let order_id = self.event.external_order_id.as_deref().unwrap_or_default();
+
         for attempt in 1..=MAX_ATTEMPTS {
-            let key = format!("{}:{order_id}:{step}:{attempt}", self.shop.channel);
+            let key = format!("{}:{order_id}:{command}:{attempt}", self.shop.channel);
             let Ok(key) = IdempotencyKey::from_headers(&[key.as_bytes()]) else {
                 let detail =
                     "Its id in the shop is too long, or has a blank or a non-ASCII character."
                         .to_owned();
-                return Ok(Some(Rejection { code: None, detail }));
+                return Ok(Some(CommandRejection { code: None, detail }));
             };
-            match self
-                .inbox
-                .service
+
+            let service = &self.inbox.service;
+            let outcome = match service
                 .submit::<C>(self.principal, &key, request.clone())
                 .await
             {
-                Ok(Outcome::Conflict(_) | Outcome::Expired(_)) => {}
-                Ok(Outcome::Replay { response, .. }) if response.rejection().is_some() => {}
-                Ok(Outcome::First { response, .. } | Outcome::Replay { response, .. }) => {
-                    return Ok(response.rejection().map(rejected));
-                }
-                // It may still commit or roll back. The event stays pending and retries this key.
-                Ok(Outcome::InProgress { .. }) => {
-                    let detail = format!("the command with the key {key} is still in progress");
-                    return Err(Problem::unavailable(detail, 1));
-                }
+                Ok(outcome) => outcome,
                 Err(problem) if is_about_the_command(&problem) => {
                     return Ok(Some(rejected(problem)));
                 }
                 Err(problem) => return Err(problem),
+            };
+
+            match outcome {
+                // The key was used for another body, or too long ago. Try the next one.
+                Outcome::Conflict(_) | Outcome::Expired(_) => {}
+                // The key was rejected earlier, but the reason may be gone. Try the next one.
+                Outcome::Replay { response, .. } if response.rejection().is_some() => {}
+                Outcome::First { response, .. } | Outcome::Replay { response, .. } => {
+                    return Ok(response.rejection().map(rejected));
+                }
+                // The command may still commit or roll back. The event stays pending, and tries
+                // this key again.
+                Outcome::InProgress { .. } => {
+                    let detail = format!("the command with the key {key} is still in progress");
+                    return Err(Problem::unavailable(detail, 1));
+                }
             }
         }
-        Ok(Some(Rejection {
+
+        Ok(Some(CommandRejection {
             code: None,
             detail: format!("It was rejected {MAX_ATTEMPTS} times."),
         }))
@@ -458,30 +515,37 @@ impl Job<'_> {
         key: OrderKey,
         row: ShopOrder,
         is_repeat: bool,
-        facts: Facts,
+        facts: InboxFacts,
         raised: Vec<Issue>,
     ) -> Result<(), DbError> {
         let event = self.event.clone();
         let ttl = self.inbox.response_ttl;
         let key_retention = self.inbox.key_retention;
-        // Only what arrived is kept. An order that waits for the shop is fetched with every poll.
+
+        // An event is kept only if it brought something. An order that waits for the shop is
+        // fetched with every poll, and would otherwise fill the table with copies of one snapshot.
         let is_repeated_fetch = is_repeat && event.source == Source::Fetch;
         let is_kept = !event.body.is_empty() && !is_repeated_fetch;
+
         // The facts take kilobytes, which every enclosing future would copy.
         let facts = Box::new(facts);
+
         self.inbox
             .write(self.shop, move |db, shop| {
                 let stored = db.transaction(db::LOCK_WAIT, |db| {
-                    let reviewed = lock_for_review(db, &key.tenant_id, &facts, &raised)?;
+                    let to_review = lock_for_review(db, &key.tenant_id, &facts, &raised)?;
                     let now = db.now()?;
-                    let is_next =
-                        events::first_pending(db, &key)?.as_ref() == Some(&event.event_id);
-                    let keep_until = is_kept.then_some(now + ttl);
-                    if !is_next
-                        || !events::complete(db, &event.tenant_id, &event.event_id, keep_until)?
-                    {
+
+                    // Another process may have completed the event, and then its result counts.
+                    let next_event_id = events::first_pending(db, &key)?;
+                    if next_event_id.as_ref() != Some(&event.event_id) {
                         return Ok(None);
                     }
+                    let keep_until = is_kept.then_some(now + ttl);
+                    if !events::complete(db, &event.tenant_id, &event.event_id, keep_until)? {
+                        return Ok(None);
+                    }
+
                     issues::replace(
                         db,
                         &event,
@@ -490,45 +554,33 @@ impl Job<'_> {
                         facts.ours.is_some(),
                         facts.now,
                     )?;
-                    if let Some(order) = &reviewed {
+                    if let Some(order) = &to_review {
                         crate::order::review(db, &key.tenant_id, order)?;
                     }
+
                     let stored = issues::of_order(db, &key)?;
                     let holds_stock = facts.holds_stock();
-                    let forget_at = if stored.iter().any(|(_, state)| *state == State::Open) {
-                        None
-                    } else if stored
-                        .iter()
-                        .any(|(issue, _)| issue.code == IssueCode::PaymentAwaitingOrder)
-                    {
-                        Some(now + key_retention)
-                    } else if holds_stock {
-                        Some(now + ttl.max(snapshots::STOCK_HOLD))
-                    } else {
-                        Some(now + ttl)
+                    let lifetime = snapshot_lifetime(&stored, holds_stock, ttl, key_retention);
+                    let row = ShopOrder {
+                        forget_at: lifetime.map(|lifetime| now + lifetime),
+                        holds_stock,
+                        ..row
                     };
-                    snapshots::save(
-                        db,
-                        &key,
-                        &ShopOrder {
-                            forget_at,
-                            holds_stock,
-                            ..row
-                        },
-                    )?;
+                    snapshots::save(db, &key, &row)?;
+
                     Ok(Some(stored))
                 })?;
-                match stored {
-                    Some(stored) if wants_poll(&facts, &stored) => {
-                        shop::poll_after(db, shop, Duration::ZERO)
-                    }
-                    _ => Ok(()),
+
+                if stored.is_some_and(|stored| should_poll_now(&facts, &stored)) {
+                    shop::poll_after(db, shop, Duration::ZERO)?;
                 }
+                Ok(())
             })
             .await
     }
 
-    /// Completes an event that names no order. That is an issue if it should have.
+    /// Completes an event that names no order. If the event should have been an order and cannot be
+    /// read as one, that is an issue.
     async fn complete_without_order(&self) -> Result<(), DbError> {
         let event = self.event.clone();
         let ttl = self.inbox.response_ttl;
@@ -537,27 +589,26 @@ impl Job<'_> {
         } else {
             self.parse(&event.body).err()
         };
+
         self.inbox
             .write(self.shop, move |db, shop| {
                 db.transaction(db::LOCK_WAIT, |db| {
                     let forget_at = db.now()? + ttl;
                     let is_completed =
                         events::complete(db, &event.tenant_id, &event.event_id, Some(forget_at))?;
-                    match (is_completed, &error) {
-                        (true, Some(error)) => issues::raise(
-                            db,
-                            &event,
-                            &Issue::new(IssueCode::EventUnreadable).detail(error),
-                        ),
-                        _ => Ok(()),
+
+                    if is_completed && let Some(error) = &error {
+                        let issue = Issue::new(IssueCode::EventUnreadable).detail(error);
+                        return issues::raise(db, &event, &issue);
                     }
-                })?;
-                // Only a poll can bring the order that this webhook should have carried.
-                if error.is_some() && event.source == Source::Webhook {
-                    shop::poll_after(db, shop, Duration::ZERO)
-                } else {
                     Ok(())
+                })?;
+
+                // Only a poll can bring the order that this webhook event should have carried.
+                if error.is_some() && event.source == Source::Webhook {
+                    shop::poll_after(db, shop, Duration::ZERO)?;
                 }
+                Ok(())
             })
             .await
     }
@@ -583,39 +634,100 @@ impl Job<'_> {
     }
 }
 
-/// Whether an error that was not stored is a verdict on the command, such as a missing scope, as
-/// opposed to a condition that passes.
+/// What the processing of an event does with a plan.
+enum NextTask {
+    /// Perform this action, and then plan again.
+    Perform(InboxAction),
+    /// Nothing is left to perform. Store these issues, and complete the event.
+    Commit(Vec<Issue>),
+}
+
+/// Picks a plan's first action that is not an issue. The issues count only if there is no such
+/// action, because the result of that action may change them.
+fn next_task(actions: Vec<InboxAction>) -> NextTask {
+    let mut raised = Vec::new();
+    for action in actions {
+        match action {
+            InboxAction::Raise(issue) => raised.push(issue),
+            action => return NextTask::Perform(action),
+        }
+    }
+    NextTask::Commit(raised)
+}
+
+/// Whether a problem that was not stored as a response is a rejection of the command itself, such
+/// as a missing scope. Any other problem is temporary, and the command is worth a retry.
 fn is_about_the_command(problem: &Problem) -> bool {
-    problem.after_seconds.is_none() && matches!(problem.status(), 400 | 403 | 413 | 422 | 428)
+    let invites_retry = problem.after_seconds.is_some();
+    !invites_retry && matches!(problem.status(), 400 | 403 | 413 | 422 | 428)
 }
 
-/// Whether to poll the shop now: to fetch an order that has begun to wait for it, or, after a fetch
-/// has helped, the other waiting orders. Not after a fetch that did not help, which would never
-/// end.
-fn wants_poll(facts: &Facts, stored: &[(Issue, State)]) -> bool {
-    let awaits_shop = |issues: &[(Issue, State)]| {
-        issues
-            .iter()
-            .any(|(issue, state)| *state == State::Open && issue.code.awaits_shop())
-    };
-    let (waited, waits) = (awaits_shop(&facts.issues), awaits_shop(stored));
-    let was_fetched = facts.event.kind == EventKind::Fetched;
-    let is_useful = if was_fetched {
-        waited && !waits
-    } else {
-        waits && !waited
-    };
-    facts.shop.has_api && is_useful
+/// For how long an order's snapshot is kept from now on. `None` means that it does not expire.
+fn snapshot_lifetime(
+    issues: &[(Issue, State)],
+    holds_stock: bool,
+    response_ttl: Duration,
+    key_retention: Duration,
+) -> Option<Duration> {
+    // An open issue is checked again later, which takes the snapshot.
+    if issues.iter().any(|(_, state)| *state == State::Open) {
+        return None;
+    }
+
+    // A payment that waits for its order is still sent after an operator has closed its issue.
+    let has_waiting_payment = issues
+        .iter()
+        .any(|(issue, _)| issue.code == IssueCode::PaymentAwaitingOrder);
+    if has_waiting_payment {
+        return Some(key_retention);
+    }
+
+    // The stock sync reads from the snapshot which goods the shop has set aside.
+    if holds_stock {
+        return Some(response_ttl.max(snapshots::STOCK_HOLD));
+    }
+
+    Some(response_ttl)
 }
 
+/// Whether to poll the shop at once after an event. A poll fetches every order that has an issue
+/// which waits for the shop. `stored` are the order's issues after the event.
+fn should_poll_now(facts: &InboxFacts, stored: &[(Issue, State)]) -> bool {
+    if !facts.shop.has_api {
+        return false;
+    }
+
+    let waited_before = awaits_shop(&facts.issues);
+    let waits_now = awaits_shop(stored);
+
+    // If a fetch has ended this order's wait, the shop responds again, and the other waiting orders
+    // can follow. After a fetch that did not help, a poll would only fetch again, without end.
+    if facts.event.kind == EventKind::Fetched {
+        return waited_before && !waits_now;
+    }
+
+    // The order has just begun to wait, so fetch it now rather than at the next regular poll.
+    waits_now && !waited_before
+}
+
+/// Whether an order has an open issue that a response of the shop's API can end.
+fn awaits_shop(issues: &[(Issue, State)]) -> bool {
+    issues
+        .iter()
+        .any(|(issue, state)| *state == State::Open && issue.code.awaits_shop())
+}
+
+/// Whether the service sends shipments and cancellations to this shop.
 fn is_notified(db: &mut Db, shop: &Shop) -> Result<bool, DbError> {
     let Some(destination) = Destination::shop(&shop.channel) else {
         return Ok(false);
     };
+
     let connection = connection::find(db, &shop.tenant_id, destination)?;
     Ok(connection.is_some_and(|connection| connection.kind != NO_ERP))
 }
 
+/// Loads everything that the planner needs to know of our order.
 fn load_our_order(
     db: &mut Db,
     key: &OrderKey,
@@ -627,21 +739,25 @@ fn load_our_order(
     let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
 
+    // Version 0.2 stored no split of a refund into credit and repayment.
     let has_only_old_refunds = refund_rows.iter().any(|refund| refund.split.is_none());
-    let refunds = refund_rows
-        .into_iter()
-        .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
-    // The later of the ERP's time and ours, so that a doubtful case raises an issue.
+
+    // The inbox submits its commands as a client that is named after the shop's channel.
+    let refunds = refund_rows.into_iter().filter_map(|refund| {
+        let is_by_inbox = refund.client_id == key.channel;
+        Some((refund.external_refund_id?, is_by_inbox))
+    });
+
     let shipped_at = ledger
         .shipments()
         .iter()
         .zip(&shipment_rows)
-        .map(|(shipment, row)| {
-            let reported = shipment.shipped_at.filter(|at| *at <= now);
-            reported.map_or(row.created_at, |at| at.max(row.created_at))
-        });
+        .map(|(shipment, row)| latest_shipping_time(shipment.shipped_at, row.created_at, now))
+        .min();
+
     let correction = CorrectAddress::SPEC.name;
     let edits = [PutOrder::SPEC.name, AmendOrder::SPEC.name, correction];
+
     Ok(OurOrder {
         identity,
         erp_reference: row.erp_reference.clone(),
@@ -651,7 +767,7 @@ fn load_our_order(
         refunds: refunds.collect(),
         has_only_old_refunds,
         created_at: row.created_at,
-        shipped_at: shipped_at.min(),
+        shipped_at,
         corrected_at: shop::corrected_at(db, key, &row, &edits)?,
         has_corrected_address: shop::has_executed(db, key, &row, correction)?,
         order_id: row.order_id,
@@ -659,25 +775,48 @@ fn load_our_order(
     })
 }
 
-/// Locks the order if an issue begins or ends that stands for a difference, so that it is compared
-/// again. That of an unrecorded refund also changes what we owe.
+/// The later of the time that the ERP reports for a shipment and the time at which we recorded it.
+/// With the later time, a doubtful refund counts as made before the shipment, and raises an issue.
+fn latest_shipping_time(
+    reported_at: Option<Timestamp>,
+    recorded_at: Timestamp,
+    now: Timestamp,
+) -> Timestamp {
+    match reported_at {
+        Some(reported_at) if reported_at <= now => reported_at.max(recorded_at),
+        // The ERP reports no time, or one in the future.
+        _ => recorded_at,
+    }
+}
+
+/// Locks and returns our order if its issues have to be reviewed after this event.
+///
+/// Some of the inbox's issues explain a difference between the order and its sale, and the issue of
+/// an unrecorded refund also changes what the customer is owed. So a review is due whenever the
+/// plan has more or fewer issues of such a code than are stored.
 fn lock_for_review(
     db: &mut Db,
     tenant_id: &TenantId,
-    facts: &Facts,
+    facts: &InboxFacts,
     raised: &[Issue],
 ) -> Result<Option<OrderRow>, DbError> {
-    let has_changed = |code: &IssueCode| {
-        let before = facts
-            .issues
-            .iter()
-            .filter(|(issue, _)| issue.code == *code)
-            .count();
-        code.is_of_inbox() && before != raised.iter().filter(|issue| issue.code == *code).count()
+    let Some(ours) = &facts.ours else {
+        return Ok(None);
     };
-    let causes = IssueCode::matching(IssueCode::explains_difference);
-    match &facts.ours {
-        Some(ours) if causes.iter().any(has_changed) => order::lock(db, tenant_id, &ours.order_id),
-        _ => Ok(None),
+
+    let needs_review = IssueCode::matching(IssueCode::explains_difference)
+        .iter()
+        .any(|code| code.is_of_inbox() && has_other_count(*code, &facts.issues, raised));
+    if !needs_review {
+        return Ok(None);
     }
+
+    order::lock(db, tenant_id, &ours.order_id)
+}
+
+/// Whether a plan raises more or fewer issues with this code than are stored.
+fn has_other_count(code: IssueCode, stored: &[(Issue, State)], raised: &[Issue]) -> bool {
+    let before = stored.iter().filter(|(issue, _)| issue.code == code);
+    let after = raised.iter().filter(|issue| issue.code == code);
+    before.count() != after.count()
 }

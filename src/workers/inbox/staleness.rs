@@ -16,104 +16,134 @@ use crate::store::shop::snapshots::ShopOrder;
 pub(super) struct Applied {
     /// The row to store.
     pub(super) row: ShopOrder,
+    /// The snapshot that was applied before this event, unless it has expired.
     pub(super) previous: Option<Snapshot>,
+    /// The newest snapshot.
     pub(super) current: Snapshot,
+    /// What the event has contributed.
     pub(super) kind: EventKind,
 }
 
-/// Applies an event to an order. `stored` is the order's row and its parsed snapshot; `incoming` is
-/// the event's parsed body, if it has one.
+/// Applies an event to what is stored about its order. `stored` is the order's row and its parsed
+/// snapshot. `incoming` is the event's parsed body, if the event has a body.
 pub(super) fn apply(
     stored: Option<(ShopOrder, Option<Snapshot>)>,
     event: &Event,
     topic: Topic,
     incoming: Option<Result<Snapshot, String>>,
 ) -> Applied {
-    let (row, previous) = stored.unwrap_or_else(|| (empty_row(event), None));
-    let is_deleted = row.deleted_at.is_some();
-    let previous = previous.map(|snapshot| Snapshot {
-        deleted: is_deleted,
-        ..snapshot
-    });
-    let known = previous.clone().unwrap_or_else(|| Snapshot {
-        deleted: is_deleted,
-        ..Snapshot::default()
-    });
-    let always_applies = matches!(event.source, Source::Fetch | Source::Import);
-    let is_stale = |snapshot: &Snapshot| {
-        snapshot.modified_at.is_some() && snapshot.modified_at < row.modified_at
-    };
-    let incoming = match incoming {
-        Some(Ok(snapshot)) if always_applies || !is_stale(&snapshot) => snapshot,
-        other => {
-            let kind = match other {
-                Some(Ok(stale)) => EventKind::Stale(Box::new(stale)),
-                Some(Err(detail)) => EventKind::Unreadable(detail),
-                None if event.source == Source::Import => EventKind::Confirmed,
-                None if event.source == Source::Fetch => EventKind::FetchRequested,
-                None => EventKind::Recheck,
-            };
-            return Applied {
-                row,
-                previous,
-                current: known,
-                kind,
-            };
+    let (row, mut previous) = stored.unwrap_or_else(|| (empty_row(event), None));
+
+    // The row records a deletion. The stored snapshot may be from before it.
+    if let Some(previous) = &mut previous {
+        previous.deleted = row.deleted_at.is_some();
+    }
+
+    let kind = match incoming {
+        Some(Ok(snapshot)) if is_stale(&snapshot, &row, event) => {
+            EventKind::Stale(Box::new(snapshot))
         }
+        Some(Ok(snapshot)) => return apply_snapshot(row, previous, event, topic, snapshot),
+        Some(Err(detail)) => EventKind::Unreadable(detail),
+        None if event.source == Source::Import => EventKind::Confirmed,
+        None if event.source == Source::Fetch => EventKind::FetchRequested,
+        None => EventKind::Recheck,
     };
 
-    let kind = match (event.source, topic) {
-        (Source::Fetch, _) => EventKind::Fetched,
-        (Source::Import, _) => EventKind::Confirmed,
-        (_, Topic::Created) => EventKind::Placed,
-        _ => EventKind::Updated,
-    };
-    // Without proof that it is from after the deletion, a snapshot does not undo it.
-    let is_restored =
-        always_applies || topic == Topic::Restored || incoming.modified_at > row.deleted_at;
-    let deleted_at = if incoming.deleted {
-        Some(event.received_at)
-    } else {
-        row.deleted_at.filter(|_| !is_restored)
-    };
-    let has_same_date = incoming.modified_at.is_some() && incoming.modified_at == row.modified_at;
-    let modified_at = incoming.modified_at.or(row.modified_at);
-    let row = ShopOrder {
-        modified_at,
-        deleted_at,
-        source: event.source,
-        received_at: event.received_at,
-        ..row
-    };
-    if incoming.status.is_empty() {
-        // Only the id: the stored snapshot is still the best description of the order.
-        return Applied {
-            row,
-            previous,
-            current: Snapshot {
-                deleted: true,
-                ..known
-            },
-            kind,
-        };
-    }
-    let current = Snapshot {
-        deleted: deleted_at.is_some(),
-        ..incoming
-    };
-    // The stored snapshot has expired, but its date shows that this is the same one.
-    let previous = previous.or_else(|| has_same_date.then(|| current.clone()));
+    // The event has no snapshot to apply, so the stored one is still the current one.
+    let mut current = previous.clone().unwrap_or_default();
+    current.deleted = row.deleted_at.is_some();
+
     Applied {
-        row: ShopOrder {
-            snapshot: Some(event.body.clone()),
-            ..row
-        },
+        row,
         previous,
         current,
         kind,
     }
 }
 
+/// Makes an incoming snapshot the order's current one, and updates the order's row.
+fn apply_snapshot(
+    mut row: ShopOrder,
+    mut previous: Option<Snapshot>,
+    event: &Event,
+    topic: Topic,
+    incoming: Snapshot,
+) -> Applied {
+    let kind = match (event.source, topic) {
+        (Source::Fetch, _) => EventKind::Fetched,
+        (Source::Import, _) => EventKind::Confirmed,
+        (_, Topic::Created) => EventKind::Placed,
+        _ => EventKind::Updated,
+    };
+    let has_same_date = incoming.modified_at.is_some() && incoming.modified_at == row.modified_at;
+
+    // A snapshot undoes a deletion only with proof that it is from after the deletion.
+    let is_after_deletion =
+        was_requested(event) || topic == Topic::Restored || incoming.modified_at > row.deleted_at;
+    if incoming.deleted {
+        row.deleted_at = Some(event.received_at);
+    } else if is_after_deletion {
+        row.deleted_at = None;
+    }
+
+    row.modified_at = incoming.modified_at.or(row.modified_at);
+    row.source = event.source;
+    row.received_at = event.received_at;
+
+    // A payload with nothing but the id announces a deletion. The stored snapshot is still the best
+    // description of the order.
+    if incoming.status.is_empty() {
+        let mut current = previous.clone().unwrap_or_default();
+        current.deleted = true;
+
+        return Applied {
+            row,
+            previous,
+            current,
+            kind,
+        };
+    }
+
+    row.snapshot = Some(event.body.clone());
+    let current = Snapshot {
+        deleted: row.deleted_at.is_some(),
+        ..incoming
+    };
+
+    // The stored snapshot has expired, but the row's date shows that the incoming one repeats it.
+    if previous.is_none() && has_same_date {
+        previous = Some(current.clone());
+    }
+
+    Applied {
+        row,
+        previous,
+        current,
+        kind,
+    }
+}
+
+/// Whether a snapshot is dated before the last applied one. A snapshot without a date is never
+/// stale, and neither is one that we have requested.
+fn is_stale(snapshot: &Snapshot, row: &ShopOrder, event: &Event) -> bool {
+    if was_requested(event) {
+        return false;
+    }
+
+    match (snapshot.modified_at, row.modified_at) {
+        (Some(incoming), Some(last_applied)) => incoming < last_applied,
+        _ => false,
+    }
+}
+
+/// Whether the service or an operator has asked for this event, by a fetch or an import. Its
+/// snapshot is then trusted, whatever its date.
+fn was_requested(event: &Event) -> bool {
+    matches!(event.source, Source::Fetch | Source::Import)
+}
+
+/// The row of an order that has had no event yet.
 fn empty_row(event: &Event) -> ShopOrder {
     ShopOrder {
         modified_at: None,

@@ -231,8 +231,10 @@ fn every_state_of_the_shop_has_exactly_one_result() {
     check(FROM_THE_SHOP, &cases, |case| {
         match inbox::plan(&case.facts()).first() {
             None => String::new(),
-            Some(inbox::Action::Submit(step, _)) => step.to_string().split('-').take(1).collect(),
-            Some(inbox::Action::Raise(issue)) => format!("!{}", issue.code),
+            Some(inbox::InboxAction::Submit(step, _)) => {
+                step.to_string().split('-').take(1).collect()
+            }
+            Some(inbox::InboxAction::Raise(issue)) => format!("!{}", issue.code),
             Some(lookup) => format!("{lookup:?}"),
         }
     });
@@ -531,10 +533,10 @@ impl ShopCase {
         })
     }
 
-    fn facts(self) -> inbox::Facts {
+    fn facts(self) -> inbox::InboxFacts {
         let ((before, current), ours) = (self.snapshots(), self.our_order());
         let key_retention = Duration::from_hours(1_000);
-        inbox::Facts {
+        inbox::InboxFacts {
             shop: ShopFacts {
                 has_api: true,
                 is_notified: true,
@@ -546,16 +548,16 @@ impl ShopCase {
             } else {
                 Capabilities::default()
             },
-            results: inbox::Results {
+            results: inbox::ActionResults {
                 refunds: current.refunds.clone().map(Ok),
-                ..inbox::Results::default()
+                ..inbox::ActionResults::default()
             },
             previous: ours.as_ref().map(|_| before),
             current,
             ours,
             received_at: at(5),
             now: at(5),
-            ..inbox::Facts::default()
+            ..inbox::InboxFacts::default()
         }
     }
 }
@@ -573,7 +575,7 @@ fn parcel(id: i64) -> Parcel {
 }
 
 /// The plan for a sale. A shipment is described by its number of pieces.
-fn describe(sale: &ChangedSale, facts: &erp::Facts) -> String {
+fn describe(sale: &ChangedSale, facts: &erp::SaleFacts) -> String {
     let actions = erp::plan(sale, facts)
         .into_iter()
         .map(|action| match action {
@@ -654,7 +656,7 @@ impl ErpCase {
         }
     }
 
-    fn facts(self) -> erp::Facts {
+    fn facts(self) -> erp::SaleFacts {
         let (recorded, items) = (self.parcels().1, json!([{"lineId": "1", "qty": 1}]));
         let shipment = |id| {
             read(
@@ -667,7 +669,7 @@ impl ErpCase {
             fulfilment: Fulfilment::ALL[usize::try_from(recorded).expect("0 to 2")],
             ..StoredLedger::new(order(2))
         });
-        erp::Facts {
+        erp::SaleFacts {
             order_id: "o".into(),
             mappings: order_service::connectors::mapping::Mappings::default(),
             ledger: self.refunds.add_to(ledger),

@@ -1,4 +1,4 @@
-//! Whether an order that we do not have is imported.
+//! Decides whether a shop's order that we do not have yet is imported.
 
 use std::time::Duration;
 
@@ -6,295 +6,433 @@ use connector::shop::{Snapshot, Stage};
 use model::ledger::Balance;
 use rust_decimal::Decimal;
 
-use super::{Action, EventKind, Facts, Plan, Step};
+use super::{EventKind, InboxAction, InboxCommand, InboxPlanner, SAME_SECOND};
 use crate::body::Body;
 use crate::db::Timestamp;
 use crate::issues::{Issue, IssueCode, State};
 
-/// For this long after the first day begins, a webhook of the day before may just be late.
+/// For this long after the first day begins, a webhook event of the day before may just be late.
 const LATE_WEBHOOK: Duration = Duration::from_hours(1);
 
-/// An order that came back after its delivery was sold all the same, and is imported. Its refund
-/// then calls it off, because the ERP has no parcel of it.
-fn is_sale(snapshot: &Snapshot) -> bool {
-    snapshot.stage == Stage::Purchased || (snapshot.stage == Stage::Refunded && snapshot.completed)
+/// When an order was purchased, compared with the first day whose orders are imported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PurchaseDay {
+    BeforeFirstDay,
+    FirstDayOrLater,
+    /// The snapshot does not show it. Only the shop's API can tell.
+    Unknown,
 }
 
-/// A failed order is not imported until it is paid after all.
-pub(super) fn is_called_off(snapshot: &Snapshot) -> bool {
-    snapshot.deleted
-        || matches!(snapshot.stage, Stage::Cancelled | Stage::Failed)
-        || (snapshot.stage == Stage::Refunded && !snapshot.completed)
-}
+impl InboxPlanner<'_> {
+    /// Imports the shop's order, unless there is a reason to skip it, to wait, or to ask an
+    /// operator.
+    pub(super) fn plan_import(&mut self) {
+        let current = &self.facts.current;
 
-impl Plan<'_> {
-    pub(super) fn import(&mut self) {
-        let Facts {
-            current,
-            previous,
-            queued,
-            event,
-            ..
-        } = self.facts;
-        if event.kind == EventKind::Confirmed && !is_called_off(current) {
-            return self.create();
-        }
-        // Keep closed import issues: the operator may have entered the order in the ERP by hand.
-        self.keep_where(|issue, state| state == State::Closed && issue.code.blocks_import());
-        let state = |snapshot: &Snapshot| (snapshot.modified_at, snapshot.stage, snapshot.deleted);
-        if self.was_handled_by_operator() && previous.as_ref().map(state) == Some(state(current)) {
-            return self.keep_where(|issue, _| issue.code.blocks_import());
-        }
-        if self.check_same_second() {
+        // An operator has confirmed the purchase, which overrules every doubt below.
+        if self.facts.event.kind == EventKind::Confirmed && !has_ended(current) {
+            self.create_order();
             return;
         }
-        if is_called_off(current) {
-            return self.skip_called_off();
+
+        // An operator who has closed an import issue may have entered the order in the ERP by hand.
+        // The closed issue is the only record of that, so it stays.
+        self.keep_issues_where(|issue, state| state == State::Closed && issue.code.blocks_import());
+        let may_be_entered_by_hand = self.has_closed_import_issue();
+        if may_be_entered_by_hand && self.repeats_previous_snapshot() {
+            self.keep_issues_where(|issue, _| issue.code.blocks_import());
+            return;
         }
+
+        // Wait while it is unclear whether a purchase or a cancellation came last. The issue is
+        // raised just now, or `check_event` has kept it from an earlier event.
+        self.check_same_second();
+        if self.has_raised(|issue| issue.subject == SAME_SECOND) {
+            return;
+        }
+
+        if has_ended(current) {
+            self.check_ended_before_import();
+            return;
+        }
+
+        // The customer has not purchased yet.
         if current.stage == Stage::Open {
             return;
         }
+
         if self.is_backdated() {
-            return self.raise(Issue::new(IssueCode::PurchaseBackdated));
-        }
-        if !self.check_first_day() {
+            self.raise(Issue::new(IssueCode::PurchaseBackdated));
             return;
         }
-        if current.stage == Stage::Unknown && !self.was_purchased() {
-            self.keep(&[IssueCode::ImportUnconfirmed]);
-            return self.raise(Issue::new(IssueCode::UnknownStatus).value(&current.status));
+
+        if self.find_out_purchase_day() != PurchaseDay::FirstDayOrLater {
+            return;
         }
-        if self.was_handled_by_operator() {
-            let status = &current.status;
-            return self.raise(
-                Issue::new(IssueCode::ImportUnconfirmed)
-                    .subject(status)
-                    .value(status),
-            );
+
+        // A custom status may or may not mean a purchase.
+        if current.stage == Stage::Unknown && !self.was_purchased_earlier() {
+            self.keep_issues(&[IssueCode::ImportUnconfirmed]);
+            self.raise(Issue::new(IssueCode::UnknownStatus).value(&current.status));
+            return;
         }
-        // Do not import an order that a queued event calls off, as after an outage.
-        // After an edit, though, the refund may only have returned the difference.
-        let ends_it = |queued: &Snapshot| {
-            is_called_off(queued) && (queued.deleted || queued.total == current.total)
-        };
-        if !queued.as_ref().is_some_and(ends_it) || self.is_early(self.began_at()) {
-            self.create();
+
+        // The order has changed since the operator closed its issue. An import could put it into
+        // the ERP a second time, so ask again, once for each status.
+        if may_be_entered_by_hand {
+            let issue = Issue::new(IssueCode::ImportUnconfirmed)
+                .subject(&current.status)
+                .value(&current.status);
+            self.raise(issue);
+            return;
         }
+
+        // After an outage, the order's cancellation may already wait in the queue. Do not import
+        // such an order only to cancel it, unless its checkout began before the first day.
+        if self.is_ended_by_queued_snapshot() && !self.began_before_first_day() {
+            return;
+        }
+
+        self.create_order();
     }
 
-    /// Shops date in whole seconds, so a purchase and a cancellation with one date can be in either
-    /// order. Guessing would lose a paid order or ship a cancelled one. Returns whether to hold
-    /// off.
-    fn check_same_second(&mut self) -> bool {
-        const SUBJECT: &str = "same-second";
-        let Facts {
-            current,
-            previous,
-            event,
-            ..
-        } = self.facts;
-        let earlier = previous
-            .as_ref()
-            .filter(|previous| previous.modified_at == current.modified_at);
-        let contradicted = match (earlier.map(|earlier| earlier.stage), current.stage) {
-            _ if current.modified_at.is_none() || event.kind == EventKind::Fetched => None,
-            (Some(Stage::Purchased), Stage::Cancelled | Stage::Failed) => Some("a purchase"),
-            (Some(Stage::Cancelled | Stage::Failed), Stage::Purchased) => Some("a cancellation"),
-            _ => None,
-        };
-        if let Some(what) = contradicted {
-            self.refetch();
-            let detail = "Both versions have the same date, so either may be the newer one.";
-            self.raise(
-                Issue::new(IssueCode::StaleSnapshot)
-                    .subject(SUBJECT)
-                    .value(what)
-                    .detail(detail),
-            );
-        }
-        // `check_event` keeps the issue until a newer or a fetched snapshot settles the question.
-        self.actions
-            .iter()
-            .any(|action| matches!(action, Action::Raise(issue) if issue.subject == SUBJECT))
-    }
-
-    fn create(&mut self) {
-        match &self.facts.current.order {
-            Err(detail) => self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail)),
-            Ok(_) if self.facts.current.anonymized => {
-                let detail = "The shop anonymised the order before its import. If the ERP needs it, enter it by hand.";
-                self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail));
-            }
-            Ok(order) => {
-                if let Some(line) = self.facts.current.ambiguous_lines.first() {
-                    self.raise(Issue::new(IssueCode::ImportRejected).detail(&line.detail));
-                } else if let Some(rejection) = self.submit(Step::Create, &order.to_json()) {
-                    self.raise(Issue::new(IssueCode::ImportRejected).detail(&rejection.detail));
-                }
-            }
-        }
-    }
-
-    fn skip_called_off(&mut self) {
-        let Facts {
-            current,
-            previous,
-            restored_at,
-            ..
-        } = self.facts;
-        let is_before_first_day = self.is_before_first_day();
-        let was_sale = is_sale(current)
-            || (current.stage == Stage::Unknown && previous.as_ref().is_some_and(is_sale));
-        if self.has(IssueCode::MissingAfterRestore) {
-            self.keep(&[IssueCode::MissingAfterRestore]);
-        } else if restored_at.is_some_and(|at| self.began_at() < at)
-            && is_before_first_day != Some(true)
-        {
-            // Ask an operator: the order may have been exported after the backup was made.
-            self.raise(Issue::new(IssueCode::MissingAfterRestore));
-        } else if current.deleted && self.has(IssueCode::DeletedBeforeImport) {
-            self.keep(&[IssueCode::DeletedBeforeImport]);
-        } else if current.deleted && was_sale && is_before_first_day == Some(false) {
-            self.raise(Issue::new(IssueCode::DeletedBeforeImport));
-        } else if current.stage == Stage::Cancelled
-            && !current.deleted
-            && is_before_first_day == Some(false)
-        {
-            self.check_kept_payment();
-        } else if current.deleted {
-            self.keep(&[IssueCode::PaidNotRefunded]);
-        }
-    }
-
-    /// Cancelling returns no money, whether or not the order was imported.
-    fn check_kept_payment(&mut self) {
+    /// Submits `orders.create`, or raises an issue that says why the order cannot be created.
+    fn create_order(&mut self) {
         let current = &self.facts.current;
-        let Some((total, currency)) = current.total.filter(|_| current.payment.is_some()) else {
+
+        let order = match &current.order {
+            Ok(order) => order,
+            Err(detail) => {
+                self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail));
+                return;
+            }
+        };
+
+        if current.anonymized {
+            let detail = "The shop anonymised the order before its import. If the ERP needs it, enter it by hand.";
+            self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail));
+            return;
+        }
+
+        // The SKU of an ambiguous line may be that of another variant, which would then be shipped.
+        if let Some(line) = current.ambiguous_lines.first() {
+            self.raise(Issue::new(IssueCode::ImportRejected).detail(&line.detail));
+            return;
+        }
+
+        if let Some(rejection) = self.submit(InboxCommand::Create, &order.to_json()) {
+            self.raise(Issue::new(IssueCode::ImportRejected).detail(&rejection.detail));
+        }
+    }
+
+    /// Fetches the order and raises an issue if the last two snapshots have the same date, and one
+    /// is a purchase while the other is cancelled or failed.
+    ///
+    /// Shops date in whole seconds, and webhook events overtake each other, so either snapshot may
+    /// be the newer one. A guess could lose a paid order, or ship a cancelled one.
+    fn check_same_second(&mut self) {
+        let current = &self.facts.current;
+        let Some(previous) = &self.facts.previous else {
             return;
         };
-        let refunded: Decimal = current
-            .refunds
-            .iter()
-            .flatten()
-            .map(|refund| refund.amount)
-            .sum();
-        let kept = Balance {
+
+        // A snapshot that we have fetched is the newest, whatever its date.
+        if self.facts.event.kind == EventKind::Fetched {
+            return;
+        }
+
+        let has_same_date =
+            current.modified_at.is_some() && current.modified_at == previous.modified_at;
+        if !has_same_date {
+            return;
+        }
+
+        let contradicted = match (previous.stage, current.stage) {
+            (Stage::Purchased, Stage::Cancelled | Stage::Failed) => "a purchase",
+            (Stage::Cancelled | Stage::Failed, Stage::Purchased) => "a cancellation",
+            _ => return,
+        };
+
+        self.refetch();
+        let issue = Issue::new(IssueCode::StaleSnapshot)
+            .subject(SAME_SECOND)
+            .value(contradicted)
+            .detail("Both versions have the same date, so either may be the newer one.");
+        self.raise(issue);
+    }
+
+    /// An order that has ended in the shop is not imported. This raises an issue in the three cases
+    /// in which it still needs an operator: the ERP may have it, a purchase was deleted, or the
+    /// customer's payment was not returned.
+    fn check_ended_before_import(&mut self) {
+        let current = &self.facts.current;
+        let purchase_day = self.purchase_day();
+
+        if self.has_issue(IssueCode::MissingAfterRestore) {
+            self.keep_issues(&[IssueCode::MissingAfterRestore]);
+            return;
+        }
+
+        // Our database was restored from a backup. The order may have been exported after that
+        // backup was made, in which case the ERP has it and will never hear that it has ended.
+        let began_before_restore = self
+            .facts
+            .restored_at
+            .is_some_and(|restored_at| self.began_at() < restored_at);
+        if began_before_restore && purchase_day != PurchaseDay::BeforeFirstDay {
+            self.raise(Issue::new(IssueCode::MissingAfterRestore));
+            return;
+        }
+
+        if current.deleted {
+            self.check_deleted_before_import(purchase_day);
+            return;
+        }
+
+        if current.stage == Stage::Cancelled && purchase_day == PurchaseDay::FirstDayOrLater {
+            self.check_payment_of_cancelled_order();
+        }
+    }
+
+    /// Raises an issue if the shop has deleted a purchase that should have been imported.
+    fn check_deleted_before_import(&mut self, purchase_day: PurchaseDay) {
+        if self.has_issue(IssueCode::DeletedBeforeImport) {
+            self.keep_issues(&[IssueCode::DeletedBeforeImport]);
+            return;
+        }
+
+        // If the deleted order has no known status, the snapshot before it tells what it was.
+        let was_purchase = match self.facts.current.stage {
+            Stage::Unknown => self.facts.previous.as_ref().is_some_and(is_purchase),
+            _ => is_purchase(&self.facts.current),
+        };
+        if was_purchase && purchase_day == PurchaseDay::FirstDayOrLater {
+            self.raise(Issue::new(IssueCode::DeletedBeforeImport));
+            return;
+        }
+
+        // Deleting a cancelled order does not return the customer's money.
+        self.keep_issues(&[IssueCode::PaidNotRefunded]);
+    }
+
+    /// Raises an issue if the shop still has money of an order that was cancelled before its
+    /// import. A customer who paid 100 and was refunded 30 is owed 70: cancelling returns nothing.
+    fn check_payment_of_cancelled_order(&mut self) {
+        let current = &self.facts.current;
+        if current.payment.is_none() {
+            return;
+        }
+        let Some((total, currency)) = current.total else {
+            return;
+        };
+
+        let balance = Balance {
             paid: total,
-            refunded,
+            refunded: self.listed_refunds().map(|refund| refund.amount).sum(),
             ..Balance::default()
+        };
+        let owed = balance.net_paid();
+        if owed <= Decimal::ZERO {
+            return;
         }
-        .net_paid();
-        if kept > Decimal::ZERO {
-            let issue = Issue::new(IssueCode::PaidNotRefunded).amount(kept, currency);
-            self.raise(issue.detail(
-                "The order was cancelled before it was imported. Refund that in the shop.",
-            ));
-        }
+
+        let issue = Issue::new(IssueCode::PaidNotRefunded)
+            .amount(owed, currency)
+            .detail("The order was cancelled before it was imported. Refund that in the shop.");
+        self.raise(issue);
     }
 
-    fn was_handled_by_operator(&self) -> bool {
-        IssueCode::matching(IssueCode::blocks_import)
+    /// Whether an operator has closed an issue that kept the order from being imported.
+    fn has_closed_import_issue(&self) -> bool {
+        self.facts
+            .issues
             .iter()
-            .any(|code| self.find(*code, State::Closed).is_some())
+            .any(|(issue, state)| *state == State::Closed && issue.code.blocks_import())
     }
 
-    /// Whether an order with a custom status is known to have been purchased earlier.
-    fn was_purchased(&self) -> bool {
-        let Facts {
-            previous, event, ..
-        } = self.facts;
-        let has_evidence = previous.as_ref().is_some_and(is_sale)
-            || matches!(&event.kind, EventKind::Stale(stale) if is_sale(stale))
-            || self.has(IssueCode::OrderUnreadable)
-            || self.has(IssueCode::ImportRejected);
-        has_evidence && !self.was_handled_by_operator()
+    /// Whether the current snapshot has the date, the stage and the deletion of the previous one.
+    fn repeats_previous_snapshot(&self) -> bool {
+        let current = &self.facts.current;
+        let Some(previous) = &self.facts.previous else {
+            return false;
+        };
+
+        previous.modified_at == current.modified_at
+            && previous.stage == current.stage
+            && previous.deleted == current.deleted
     }
 
-    /// Whether the purchase has happened just now, as far as the events show.
+    /// Whether a newer snapshot that waits in the queue ends the order.
+    fn is_ended_by_queued_snapshot(&self) -> bool {
+        let Some(queued) = &self.facts.queued else {
+            return false;
+        };
+
+        if queued.deleted {
+            return true;
+        }
+
+        // After an edit, the status can mislead. If an order of 100 is reduced to 50 and the
+        // difference of 50 is returned, the shop calls it refunded, although it is still a sale.
+        let is_edited = queued.total != self.facts.current.total;
+        has_ended(queued) && !is_edited
+    }
+
+    /// Whether an order that has a custom status now is known to have been purchased before.
+    fn was_purchased_earlier(&self) -> bool {
+        // An operator has dealt with that purchase, so it is no reason to import the order now.
+        if self.has_closed_import_issue() {
+            return false;
+        }
+
+        let previous_is_purchase = self.facts.previous.as_ref().is_some_and(is_purchase);
+        let stale_is_purchase =
+            matches!(&self.facts.event.kind, EventKind::Stale(stale) if is_purchase(stale));
+
+        // These issues come from an attempt to create the order, which only a purchase leads to.
+        let import_has_failed =
+            self.has_issue(IssueCode::OrderUnreadable) || self.has_issue(IssueCode::ImportRejected);
+
+        previous_is_purchase || stale_is_purchase || import_has_failed
+    }
+
+    /// Whether the purchase has happened just now: the webhook event says so, or the previous
+    /// snapshot was still in the checkout.
     fn is_new_purchase(&self) -> bool {
-        let Facts {
-            previous, event, ..
-        } = self.facts;
-        event.kind == EventKind::Placed
-            || previous
-                .as_ref()
-                .is_some_and(|previous| previous.stage == Stage::Open)
+        let previous = self.facts.previous.as_ref();
+        let was_in_checkout = previous.is_some_and(|previous| previous.stage == Stage::Open);
+
+        self.facts.event.kind == EventKind::Placed || was_in_checkout
     }
 
+    /// When the checkout began, or else the earliest time at which the order is known to exist.
     fn began_at(&self) -> Timestamp {
-        let Facts {
-            current,
-            received_at,
-            ..
-        } = self.facts;
+        let current = &self.facts.current;
         current
             .created_at
             .or(current.modified_at)
-            .unwrap_or(*received_at)
+            .unwrap_or(self.facts.received_at)
     }
 
-    fn is_early(&self, moment: Timestamp) -> bool {
-        self.facts
-            .shop
-            .first_day
-            .is_some_and(|first_day| moment.date() < first_day)
+    fn began_before_first_day(&self) -> bool {
+        self.facts.shop.is_before_first_day(self.began_at())
     }
 
+    /// Whether the shop reports a new purchase, but dates it before the first day.
+    ///
+    /// The first day is 10 March. At noon on that day a new purchase arrives, dated 9 March. The
+    /// shop's clock is probably wrong, so the order must not be skipped in silence as an old one.
     fn is_backdated(&self) -> bool {
-        let Facts {
-            current,
-            received_at,
-            ..
-        } = self.facts;
-        let is_odd = self.is_new_purchase()
-            && current.modified_at.is_some_and(|at| self.is_early(at))
-            && !self.is_early(*received_at - LATE_WEBHOOK);
-        self.is_early(self.began_at()) && (is_odd || self.has(IssueCode::PurchaseBackdated))
+        let shop = &self.facts.shop;
+        if !self.began_before_first_day() {
+            return false;
+        }
+
+        // A later edit of the order does not remove the doubt.
+        if self.has_issue(IssueCode::PurchaseBackdated) {
+            return true;
+        }
+
+        let modified_at = self.facts.current.modified_at;
+        let is_dated_early = modified_at.is_some_and(|at| shop.is_before_first_day(at));
+        let may_just_be_late = shop.is_before_first_day(self.facts.received_at - LATE_WEBHOOK);
+
+        self.is_new_purchase() && is_dated_early && !may_just_be_late
     }
 
-    /// Whether the order was purchased before the first day; `None` if only the shop knows. A
-    /// checkout can begin the day before, and last year's order can be edited today.
-    fn is_before_first_day(&self) -> Option<bool> {
+    /// When the order was purchased, as far as the facts show without asking the shop.
+    ///
+    /// A snapshot has no date of purchase. It says when the checkout began, which can be the day
+    /// before, and when the order last changed, which can be a year later.
+    fn purchase_day(&self) -> PurchaseDay {
+        let shop = &self.facts.shop;
         let current = &self.facts.current;
         let payment = current.payment.as_ref();
-        // These issues are raised only for orders that have passed this check.
-        let has_passed = [
-            IssueCode::OrderUnreadable,
-            IssueCode::ImportRejected,
-            IssueCode::UnknownStatus,
-        ]
-        .into_iter()
-        .any(|code| self.has(code));
-        let mut dates = current
-            .modified_at
-            .into_iter()
-            .chain(payment.map(|paid| paid.paid_at));
-        if !self.is_early(self.began_at()) {
-            Some(false)
-        } else if dates.any(|at| self.is_early(at)) {
-            Some(true)
-        } else if has_passed || self.is_new_purchase() || payment.is_some_and(|paid| !paid.deferred)
-        {
-            Some(false)
-        } else {
-            None
+
+        if !self.began_before_first_day() {
+            return PurchaseDay::FirstDayOrLater;
         }
+
+        // The purchase cannot be later than the order's last change, or than its payment.
+        let was_last_changed_early = current
+            .modified_at
+            .is_some_and(|at| shop.is_before_first_day(at));
+        let was_paid_early = payment.is_some_and(|paid| shop.is_before_first_day(paid.paid_at));
+        if was_last_changed_early || was_paid_early {
+            return PurchaseDay::BeforeFirstDay;
+        }
+
+        // These issues are raised only for orders that have passed this check before.
+        let has_passed_before = self.has_issue(IssueCode::OrderUnreadable)
+            || self.has_issue(IssueCode::ImportRejected)
+            || self.has_issue(IssueCode::UnknownStatus);
+
+        // A method such as a card is paid with the purchase, and that payment was not early.
+        let was_paid_with_purchase = payment.is_some_and(|paid| !paid.deferred);
+
+        if has_passed_before || self.is_new_purchase() || was_paid_with_purchase {
+            return PurchaseDay::FirstDayOrLater;
+        }
+
+        PurchaseDay::Unknown
     }
 
-    /// Returns whether the order is known to be from the first day or later.
-    fn check_first_day(&mut self) -> bool {
-        if let Some(is_before) = self.is_before_first_day() {
-            return !is_before;
+    /// Like [`Self::purchase_day`], but asks the shop's API if the facts do not show the day.
+    /// Raises an issue if the shop was asked and could not tell.
+    fn find_out_purchase_day(&mut self) -> PurchaseDay {
+        let shop = &self.facts.shop;
+
+        let purchase_day = self.purchase_day();
+        if purchase_day != PurchaseDay::Unknown {
+            return purchase_day;
         }
-        let unknown = Issue::new(IssueCode::PurchaseDateUnknown);
-        match &self.facts.results.purchase_date {
-            // Skip the order if there is no API: a new purchase has its own webhook topic.
-            None if !self.facts.shop.has_api => {}
-            None => self.actions.push(Action::FetchPurchaseDate),
-            Some(Ok(Some(purchased_at))) => return !self.is_early(*purchased_at),
-            Some(Ok(None)) => self.raise(unknown),
-            Some(Err(error)) => self.raise(unknown.detail(error)),
+
+        let Some(response) = &self.facts.results.purchase_date else {
+            // Without an API the order is skipped, and needs no issue: a new purchase would have
+            // come with its own webhook topic.
+            if shop.has_api {
+                self.actions.push(InboxAction::FetchPurchaseDate);
+            }
+            return PurchaseDay::Unknown;
+        };
+
+        match response {
+            Ok(Some(at)) if shop.is_before_first_day(*at) => PurchaseDay::BeforeFirstDay,
+            Ok(Some(_)) => PurchaseDay::FirstDayOrLater,
+            Ok(None) => {
+                self.raise(Issue::new(IssueCode::PurchaseDateUnknown));
+                PurchaseDay::Unknown
+            }
+            Err(error) => {
+                self.raise(Issue::new(IssueCode::PurchaseDateUnknown).detail(error));
+                PurchaseDay::Unknown
+            }
         }
-        false
+    }
+}
+
+/// Whether a snapshot shows a purchase.
+///
+/// An order that was completed and then refunded was sold all the same, so it is imported. Its
+/// refund then cancels it, because the ERP has no shipment of it.
+fn is_purchase(snapshot: &Snapshot) -> bool {
+    match snapshot.stage {
+        Stage::Purchased => true,
+        Stage::Refunded => snapshot.completed,
+        Stage::Open | Stage::Failed | Stage::Cancelled | Stage::Unknown => false,
+    }
+}
+
+/// Whether the shop's order has ended without a sale: it is deleted, cancelled, failed, or refunded
+/// without ever having been completed. A failed order is imported if it is paid after all.
+pub(super) fn has_ended(snapshot: &Snapshot) -> bool {
+    if snapshot.deleted {
+        return true;
+    }
+
+    match snapshot.stage {
+        Stage::Cancelled | Stage::Failed => true,
+        Stage::Refunded => !snapshot.completed,
+        Stage::Open | Stage::Purchased | Stage::Unknown => false,
     }
 }

@@ -1,294 +1,477 @@
-//! What follows for an order that we have: cancellation, deletion, a failed payment, completion.
+//! Brings an imported order up to date: the sequence of the steps, and the rules for cancellations,
+//! deletions, holds and completion.
 
 use connector::shop::Stage;
 use model::ledger::{Balance, CancelledBy, OrderState};
 use serde_json::json;
 
 use super::changes::CHANGE_ISSUES;
-use super::refunds::Refunds;
-use super::{Facts, OurOrder, Plan, Step};
+use super::refunds::PendingRefunds;
+use super::{InboxCommand, InboxPlanner, OurOrder};
 use crate::db::Timestamp;
 use crate::issues::{Issue, IssueCode, State};
 use crate::order::decision;
 use crate::store::order::Fulfilment;
 
-impl Plan<'_> {
-    pub(super) fn update(&mut self, ours: &OurOrder) {
-        self.keep_where(|issue, state| {
+/// How the shop has ended an order that is still active here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OrderEnd {
+    /// The shop has cancelled the order, so we cancel ours.
+    Cancelled,
+    /// The shop has fully refunded the order before any shipment, so we cancel ours.
+    FullyRefunded,
+    /// The shop has fully refunded the order, but goods have left or a gift card paid a part. An
+    /// issue with this code asks an operator whether to cancel.
+    RefundedButNeedsOperator(IssueCode),
+}
+
+impl InboxPlanner<'_> {
+    /// Plans everything that an imported order lacks to match the shop's order.
+    pub(super) fn plan_update(&mut self, ours: &OurOrder) {
+        // Only an operator can tell that a change was reverted in the ERP too, so that issue stays
+        // until it is closed.
+        self.keep_issues_where(|issue, state| {
             issue.code == IssueCode::ChangeReverted && state == State::Open
         });
+
         if self.facts.current.incomplete {
-            return self.wait_for_complete_order(ours);
+            self.wait_for_complete_order(ours);
+            return;
         }
-        let refunds = self.classify_refunds(ours);
+
+        let refunds = self.find_pending_refunds(ours);
+
         if ours.is_active() {
-            self.update_active(ours, &refunds);
+            self.update_active_order(ours, &refunds);
         } else {
             self.check_reopened(ours);
-            self.pay(ours, &refunds);
+            self.plan_payment(ours, &refunds);
         }
-        self.refund(ours, &refunds);
-        self.follow_hold(ours, false);
-        self.complete(ours);
+
+        self.send_ready_refunds(ours, &refunds);
+
+        // A hold ends after the other changes, so that the goods do not ship without them.
+        self.end_hold_if_due(ours);
+        self.complete_in_shop_if_due(ours);
     }
 
-    /// Only a cancellation does not wait, because the goods may leave meanwhile.
+    /// Raises an issue for a snapshot whose details the shop has failed to load. Everything waits
+    /// for a complete snapshot, except a cancellation, because the goods could leave meanwhile.
     fn wait_for_complete_order(&mut self, ours: &OurOrder) {
         let current = &self.facts.current;
+
         if current.stage == Stage::Cancelled && ours.is_active() {
             self.cancel(ours);
         }
-        let detail = current
-            .order
-            .as_ref()
-            .err()
-            .map_or("The shop sent an incomplete order.", String::as_str);
+
+        let detail = match &current.order {
+            Err(reason) => reason.as_str(),
+            Ok(_) => "The shop sent an incomplete order.",
+        };
         self.raise(Issue::new(IssueCode::OrderIncomplete).detail(detail));
         self.keep_order_issues();
     }
 
-    fn update_active(&mut self, ours: &OurOrder, refunds: &Refunds) {
-        let Facts {
-            current,
-            previous,
-            queued,
-            ..
-        } = self.facts;
-        let is_taken_back = queued
-            .as_ref()
-            .is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
-        // Do not cancel a shipped order that the shop has deleted: shops delete old orders.
-        let is_old_news =
-            current.deleted && previous.is_none() && ours.ledger.fulfilment() != Fulfilment::Open;
-        let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
-        let is_refunded =
-            !is_old_news && !is_cancelled && self.is_refunded_before_delivery(ours, refunds);
-        let is_called_off = is_refunded
-            && ours
-                .ledger
-                .should_cancel_as_refunded(self.unrecorded_refunds(ours));
-        let obstacle = (is_refunded && !is_called_off).then(|| obstacle_to_cancelling(ours));
-        // An order that is ending needs no edit, unless the money to be recorded depends on it.
-        let has_new_money =
-            is_refunded || (current.payment.is_some() && ours.ledger.paid().is_zero());
-        let needs_total = has_new_money && !self.has_same_total(ours);
-        if current.deleted || ((is_cancelled || is_refunded) && !needs_total) {
-            self.keep(CHANGE_ISSUES);
-        } else {
+    /// Plans the edit, the payment and the cancellation of an active order, in that sequence. An
+    /// order that is not cancelled is then checked for reasons why its goods should not ship.
+    fn update_active_order(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
+        let current = &self.facts.current;
+        let end = self.end_in_shop(ours, refunds);
+
+        if self.needs_edits(ours, end) {
+            // A hold begins before the edit, so that the edit does not let any goods ship.
             if current.on_hold {
-                self.follow_hold(ours, true);
+                self.begin_hold_if_due(ours);
             }
-            self.revise(ours);
+            self.plan_edit(ours);
+        } else {
+            self.keep_issues(CHANGE_ISSUES);
         }
-        if let Some(code) = obstacle {
+
+        if let Some(OrderEnd::RefundedButNeedsOperator(code)) = end {
             self.raise(Issue::new(code));
         }
-        let cancels = is_cancelled || is_called_off;
-        // The payment goes first, because an ERP may not take it for a cancelled sale.
-        if !(cancels && ours.ledger.state() == OrderState::Rejected) {
-            self.pay(ours, refunds);
-        }
-        if cancels {
+
+        if matches!(end, Some(OrderEnd::Cancelled | OrderEnd::FullyRefunded)) {
+            // The payment goes first, because an ERP may not take it for a cancelled sale. An order
+            // that the ERP has rejected takes no payment until it is cancelled.
+            if ours.ledger.state() != OrderState::Rejected {
+                self.plan_payment(ours, refunds);
+            }
             self.cancel(ours);
-        } else if current.deleted {
+            return;
+        }
+
+        self.plan_payment(ours, refunds);
+
+        if current.deleted {
             self.check_deleted(ours);
         } else if current.stage == Stage::Failed && !ours.ledger.awaits_payment() {
-            self.raise(
-                Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref()),
-            );
-        }
-        if !cancels {
-            self.check_declined_cancellation(ours);
-            self.follow_hold(ours, true);
-            if !self.expected_balance(ours).is_fully_refunded() {
-                self.check_refunded_goods(ours);
-            }
-        }
-    }
-
-    pub(super) fn has_same_total(&self, ours: &OurOrder) -> bool {
-        self.facts.current.total.map(|(total, _)| total) == ours.ledger.order().gross()
-    }
-
-    /// The balance once the shop's refunds are all recorded.
-    pub(super) fn expected_balance(&self, ours: &OurOrder) -> Balance {
-        ours.ledger
-            .balance()
-            .with_refund(self.unrecorded_refunds(ours))
-    }
-
-    /// Begins (`on_hold`) or ends a hold, if the shop's order says so. A hold begins before other
-    /// changes, and ends after them.
-    fn follow_hold(&mut self, ours: &OurOrder, on_hold: bool) {
-        let current = &self.facts.current;
-        if ours.ledger.on_hold() == on_hold
-            || !ours.is_active()
-            || current.deleted
-            || matches!(current.stage, Stage::Cancelled | Stage::Failed)
-        {
-            return;
-        }
-        // A shop refunds no more than the current total. After a repayment that is less than the
-        // sale, so staff who meant to call the order off have not.
-        let balance = self.expected_balance(ours);
-        let is_in_doubt = current.stage == Stage::Refunded
-            && !balance.credited().is_zero()
-            && !balance.is_fully_refunded();
-        if on_hold == (current.payment.is_some() && (current.on_hold || is_in_doubt)) {
-            let step = if on_hold {
-                Step::Hold(ours.version)
-            } else {
-                Step::Release(ours.version)
-            };
-            if let Some(rejection) = self.submit(step, &json!({ "onHold": on_hold })) {
-                let change = format!("its status is '{}'", current.status);
-                self.raise(
-                    Issue::new(IssueCode::OrderChanged)
-                        .value(&change)
-                        .detail(&rejection.detail),
-                );
-            }
-        }
-    }
-
-    /// The goods of a declined cancellation wait until the shop takes it back.
-    fn check_declined_cancellation(&mut self, ours: &OurOrder) {
-        let current = &self.facts.current;
-        if let Some(issue) = decision::cancel_declined(&ours.ledger) {
+            // The payment has failed, and nothing keeps the goods from shipping.
+            let issue =
+                Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref());
             self.raise(issue);
         }
-        if ours.ledger.state() != OrderState::CancelDeclined(CancelledBy::Shop)
-            || current.deleted
-            || self.expected_balance(ours).is_fully_refunded()
-        {
-            return;
-        }
-        if current.stage != Stage::Purchased
-            || self
-                .submit(Step::Reopen(ours.reopened_version), &json!({}))
-                .is_some()
-        {
-            self.raise(decision::cancel_rejected(
-                "The ERP does not cancel it.",
-                &ours.ledger,
-            ));
+
+        self.check_declined_cancellation(ours);
+        self.begin_hold_if_due(ours);
+
+        if !self.expected_balance(ours).is_fully_refunded() {
+            self.check_refunded_goods(ours);
         }
     }
 
-    /// A full refund is how a shop calls off a paid order. After the delivery it is a return.
-    fn is_refunded_before_delivery(&self, ours: &OurOrder, refunds: &Refunds) -> bool {
+    /// How the shop has ended the order, or `None` if the order goes on.
+    fn end_in_shop(&self, ours: &OurOrder, refunds: &PendingRefunds) -> Option<OrderEnd> {
         let current = &self.facts.current;
-        let refunded_at = self
-            .last_refund_at()
-            .map_or(self.changed_at(), |at| at.min(self.facts.received_at));
-        let is_return =
-            was_shipped_by(ours, refunded_at) && !self.has(IssueCode::RefundedButShipped);
-        // Our balance is out of date while an edit, a refund or its deletion cannot be applied.
-        let has_same_figures = !current.deleted
-            && self.has_same_total(ours)
-            && self.unrecorded_refunds(ours) <= ours.ledger.balance().refundable()
-            && ours
-                .refunds
-                .iter()
-                .all(|(id, by_inbox)| !by_inbox || current.refund_ids.contains(id));
-        let is_in_full = (current.stage == Stage::Refunded || has_same_figures)
-            && self.expected_balance(ours).is_fully_refunded();
-        // Version 0.2 took the refund of a completed order for a return. That sale stays settled.
-        let was_settled = current.completed
+
+        // Shops delete old orders. If goods have left and the order's last snapshot has expired,
+        // the status in the deletion is old news, and must not cancel anything.
+        let has_shipped_goods = ours.ledger.fulfilment() != Fulfilment::Open;
+        if current.deleted && self.facts.previous.is_none() && has_shipped_goods {
+            return None;
+        }
+
+        // A cancellation does not count if a newer snapshot in the queue already takes it back.
+        let queued = self.facts.queued.as_ref();
+        let is_taken_back =
+            queued.is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
+        if current.stage == Stage::Cancelled && !is_taken_back {
+            return Some(OrderEnd::Cancelled);
+        }
+
+        if !self.is_ended_by_refund(ours, refunds) {
+            return None;
+        }
+
+        if ours
+            .ledger
+            .should_cancel_as_refunded(self.unrecorded_refunds(ours))
+        {
+            return Some(OrderEnd::FullyRefunded);
+        }
+
+        let obstacle = if ours.ledger.has_gift_card() {
+            IssueCode::RefundedExceptGiftCard
+        } else {
+            IssueCode::RefundedButShipped
+        };
+        Some(OrderEnd::RefundedButNeedsOperator(obstacle))
+    }
+
+    /// Whether the shop's edits are still to be applied to our order.
+    ///
+    /// A deleted order needs none. An order that is ending needs them only if its total has changed
+    /// and money is about to be recorded, because the total decides how that money counts.
+    fn needs_edits(&self, ours: &OurOrder, end: Option<OrderEnd>) -> bool {
+        let current = &self.facts.current;
+        if current.deleted {
+            return false;
+        }
+        let Some(end) = end else {
+            return true;
+        };
+
+        let has_refund_to_record = end != OrderEnd::Cancelled;
+        let has_payment_to_record = current.payment.is_some() && ours.ledger.paid().is_zero();
+
+        (has_refund_to_record || has_payment_to_record) && !self.has_same_total(ours)
+    }
+
+    /// Whether the shop has ended the order by fully refunding it, which is how shops cancel a paid
+    /// order. A full refund after the order has shipped is a return instead, and ends nothing.
+    fn is_ended_by_refund(&self, ours: &OurOrder, refunds: &PendingRefunds) -> bool {
+        let current = &self.facts.current;
+
+        if !self.expected_balance(ours).is_fully_refunded() {
+            return false;
+        }
+
+        // Our balance alone is no proof while it lags behind the shop's figures.
+        if current.stage != Stage::Refunded && !self.is_balance_up_to_date(ours) {
+            return false;
+        }
+
+        // Once an issue says that goods left in spite of the refund, it does not become a return.
+        let is_return = was_shipped_by(ours, self.last_refunded_at())
+            && !self.has_issue(IssueCode::RefundedButShipped);
+        if is_return {
+            return false;
+        }
+
+        // Version 0.2 took every refund of a completed order for a return. Such a sale stays as it
+        // is, unless a new refund arrives.
+        let is_return_of_old_version = current.completed
             && current.stage == Stage::Refunded
             && ours.ledger.state() == OrderState::Confirmed
             && ours.has_only_old_refunds
             && self.unrecorded_refunds(ours).is_zero();
-        // If operators have booked all the refunds, they have dealt with the order, too.
-        is_in_full
-            && !is_return
-            && !was_settled
-            && refunds.any_is_ours
-            && !self.are_refunds_hidden()
+        if is_return_of_old_version {
+            return false;
+        }
+
+        // If all the refunds were booked by hand, an operator has dealt with the order too.
+        if !refunds.service_sends_any {
+            return false;
+        }
+
+        // Refunds that the shop's trash hides have an issue of their own.
+        !self.are_refunds_hidden()
     }
 
-    fn cancel(&mut self, ours: &OurOrder) {
-        if self
-            .all(IssueCode::CancelRejected)
-            .any(|(issue, state)| *state == State::Closed && issue.subject.is_empty())
-        {
-            return self.keep(&[IssueCode::CancelRejected]);
+    /// Whether our balance reflects the shop's figures. It does not while an edit, a refund or the
+    /// deletion of a refund is still to be applied, and a deleted order's figures are unreliable.
+    fn is_balance_up_to_date(&self, ours: &OurOrder) -> bool {
+        let refunds_fit = self.unrecorded_refunds(ours) <= ours.ledger.balance().refundable();
+        let has_deleted_refund = self.refunds_no_longer_listed(ours).next().is_some();
+
+        !self.facts.current.deleted
+            && self.has_same_total(ours)
+            && refunds_fit
+            && !has_deleted_refund
+    }
+
+    /// When the shop made its last refund, at the latest. Without the refunds' dates, this is the
+    /// time of the order's last change.
+    fn last_refunded_at(&self) -> Timestamp {
+        let dates = self
+            .fetched_refunds()
+            .filter_map(|refund| refund.refunded_at);
+
+        match dates.max() {
+            Some(latest) => latest.min(self.facts.received_at),
+            None => self.last_changed_at(),
         }
+    }
+
+    /// When the shop made the change that led to the current snapshot, at the latest.
+    fn last_changed_at(&self) -> Timestamp {
+        let current = &self.facts.current;
+        let received_at = self.facts.received_at;
+
+        // A deletion has no date of its own: `modified_at` is that of the change before it.
+        if current.deleted {
+            return received_at;
+        }
+
+        // The shop's clock may be ahead, but no change is later than its arrival here.
+        match current.modified_at {
+            Some(modified_at) => modified_at.min(received_at),
+            None => received_at,
+        }
+    }
+
+    /// Whether the shop's order and our order have the same total.
+    pub(super) fn has_same_total(&self, ours: &OurOrder) -> bool {
+        let shop_total = self.facts.current.total.map(|(total, _)| total);
+        shop_total == ours.ledger.order().gross()
+    }
+
+    /// The balance that our order will have once all of the shop's refunds are recorded.
+    pub(super) fn expected_balance(&self, ours: &OurOrder) -> Balance {
+        let unrecorded = self.unrecorded_refunds(ours);
+        ours.ledger.balance().with_refund(unrecorded)
+    }
+
+    /// Submits `orders.cancel`, and raises an issue if the order does not get cancelled.
+    fn cancel(&mut self, ours: &OurOrder) {
+        // An operator has closed the issue of this cancellation, so it is not tried again. An issue
+        // with a subject is about another cancellation, which was made at the desk.
+        let is_given_up = self
+            .stored_issues(IssueCode::CancelRejected)
+            .any(|(issue, state)| *state == State::Closed && issue.subject.is_empty());
+        if is_given_up {
+            self.keep_issues(&[IssueCode::CancelRejected]);
+            return;
+        }
+
         // Frozen: these texts are part of the command's fingerprint.
         let reason = match self.facts.current.stage {
             Stage::Cancelled => "It was cancelled in the shop.",
             _ => "It was refunded in the shop.",
         };
-        if let Some(rejection) = self.submit(
-            Step::Cancel(ours.reopened_version),
-            &json!({ "reason": reason }),
-        ) {
+
+        let command = InboxCommand::Cancel(ours.reopened_version);
+        if let Some(rejection) = self.submit(command, &json!({ "reason": reason })) {
             self.raise(decision::cancel_rejected(&rejection.detail, &ours.ledger));
         }
     }
 
-    /// A deletion cancels nothing: shops also delete what they have delivered.
+    /// Follows up a cancellation that the ERP has declined, now that the shop's order is not
+    /// cancelled. The goods of such an order wait until the cancellation is taken back.
+    fn check_declined_cancellation(&mut self, ours: &OurOrder) {
+        let current = &self.facts.current;
+
+        // A cancellation that was made at the desk is for an operator to take back.
+        if let Some(issue) = decision::cancel_declined(&ours.ledger) {
+            self.raise(issue);
+        }
+
+        if ours.ledger.state() != OrderState::CancelDeclined(CancelledBy::Shop) {
+            return;
+        }
+
+        // A deleted or fully refunded order is not meant to ship anyway.
+        if current.deleted || self.expected_balance(ours).is_fully_refunded() {
+            return;
+        }
+
+        // The shop has taken its cancellation back, so reopen the order and let the goods ship.
+        if current.stage == Stage::Purchased {
+            let rejection = self.submit(InboxCommand::Reopen(ours.reopened_version), &json!({}));
+            if rejection.is_none() {
+                return;
+            }
+        }
+
+        let issue = decision::cancel_rejected("The ERP does not cancel it.", &ours.ledger);
+        self.raise(issue);
+    }
+
+    /// Raises an issue if the shop has deleted an order before all of it had shipped. A deletion
+    /// never cancels an order, because shops also delete orders that they have fulfilled.
     fn check_deleted(&mut self, ours: &OurOrder) {
-        self.keep(&[IssueCode::CancelRejected]);
-        if self.has(IssueCode::OrderDeleted) || !was_shipped_by(ours, self.changed_at()) {
+        self.keep_issues(&[IssueCode::CancelRejected]);
+
+        let is_reported = self.has_issue(IssueCode::OrderDeleted);
+        if is_reported || !was_shipped_by(ours, self.last_changed_at()) {
             self.raise(Issue::new(IssueCode::OrderDeleted));
         }
     }
 
-    /// The issue stays until an operator closes it, because the goods may leave meanwhile.
+    /// Raises an issue if goods were refunded before they shipped, and the ERP is of a kind that
+    /// would ship them all the same.
     fn check_refunded_goods(&mut self, ours: &OurOrder) {
-        self.keep(&[IssueCode::RefundedGoodsOpen]);
-        let has_credited_unshipped = ours
+        // The issue stays until an operator closes it, even if the goods leave meanwhile.
+        self.keep_issues(&[IssueCode::RefundedGoodsOpen]);
+
+        if !self.facts.erp.ships_refunded_goods {
+            return;
+        }
+
+        let has_refunded_unshipped_goods = ours
             .ledger
             .goods()
             .any(|(_, goods)| goods.open() < goods.unshipped());
-        if self.facts.erp.ships_refunded_goods && has_credited_unshipped {
-            self.raise(
-                Issue::new(IssueCode::RefundedGoodsOpen).subject(&ours.refunds.len().to_string()),
-            );
+        if has_refunded_unshipped_goods {
+            // The subject is the number of refunds, so that each further refund is a new issue.
+            let subject = ours.refunds.len().to_string();
+            self.raise(Issue::new(IssueCode::RefundedGoodsOpen).subject(&subject));
         }
     }
 
-    /// The shop was not ready to complete an unpaid order when it shipped, and no shipment follows
-    /// the refund of an order's rest.
-    fn complete(&mut self, ours: &OurOrder) {
-        let Facts {
-            shop,
-            current,
-            previous,
-            ..
-        } = self.facts;
-        let is_due = shop.is_notified
-            && ours.ledger.fulfilment() == Fulfilment::Shipped
-            && (ours.ledger.state().is_in_erp() || ours.ledger.state() == OrderState::Accepted)
-            && current.stage == Stage::Purchased
+    /// Puts our order on hold, if it should be and is not.
+    fn begin_hold_if_due(&mut self, ours: &OurOrder) {
+        if self.follows_holds(ours) && self.should_be_on_hold(ours) && !ours.ledger.on_hold() {
+            self.submit_hold(InboxCommand::Hold(ours.version), true);
+        }
+    }
+
+    /// Ends the hold of our order, if there is no reason for it any more.
+    fn end_hold_if_due(&mut self, ours: &OurOrder) {
+        if self.follows_holds(ours) && !self.should_be_on_hold(ours) && ours.ledger.on_hold() {
+            self.submit_hold(InboxCommand::Release(ours.version), false);
+        }
+    }
+
+    /// Whether a hold may begin or end. It stays as it is while our order is not active, and while
+    /// the shop's order is deleted, cancelled or failed.
+    fn follows_holds(&self, ours: &OurOrder) -> bool {
+        let current = &self.facts.current;
+        let has_stopped_in_shop =
+            current.deleted || matches!(current.stage, Stage::Cancelled | Stage::Failed);
+
+        ours.is_active() && !has_stopped_in_shop
+    }
+
+    /// Whether the goods of a paid order should wait: the shop has put the order on hold, or calls
+    /// it refunded although a part of the sale remains.
+    fn should_be_on_hold(&self, ours: &OurOrder) -> bool {
+        let current = &self.facts.current;
+        if current.payment.is_none() {
+            return false;
+        }
+        if current.on_hold {
+            return true;
+        }
+
+        // A shop refunds no more than the current total. A customer pays 100, the order is reduced
+        // to 70, and staff refund 70. Of that, 30 are a repayment and 40 a credit, so a sale of 30
+        // remains. Staff probably meant to cancel the order, so its goods wait.
+        let balance = self.expected_balance(ours);
+        let is_partly_credited = !balance.credited().is_zero() && !balance.is_fully_refunded();
+
+        current.stage == Stage::Refunded && is_partly_credited
+    }
+
+    /// Submits `orders.hold`, and raises an issue if that is rejected.
+    fn submit_hold(&mut self, command: InboxCommand, on_hold: bool) {
+        let Some(rejection) = self.submit(command, &json!({ "onHold": on_hold })) else {
+            return;
+        };
+
+        let change = format!("its status is '{}'", self.facts.current.status);
+        let issue = Issue::new(IssueCode::OrderChanged)
+            .value(&change)
+            .detail(&rejection.detail);
+        self.raise(issue);
+    }
+
+    /// Submits `orders.fulfil`, which tells the shop to complete an order that is shipped and paid.
+    ///
+    /// Usually the last shipment tells the shop. That is not enough if the order was still unpaid
+    /// when it shipped, or if its rest was refunded instead of shipped.
+    fn complete_in_shop_if_due(&mut self, ours: &OurOrder) {
+        let current = &self.facts.current;
+        if !self.facts.shop.is_notified {
+            return;
+        }
+
+        let is_shipped =
+            ours.ledger.fulfilment() == Fulfilment::Shipped && ours.is_in_erp_or_on_its_way();
+        let shop_awaits_completion = current.stage == Stage::Purchased
             && current.payment.is_some()
-            && !(current.completed || current.deleted);
-        // The snapshots show it, too, in case the process died after the payment or the refund.
-        let has_changed = self
-            .has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_) | Step::Reopen(_)))
-            || previous.as_ref().is_some_and(|was| {
-                was.payment.is_none()
-                    || was.refund_ids != current.refund_ids
-                    || was.total != current.total
-                    || (was.on_hold && !current.on_hold)
-            });
-        if is_due && has_changed && !self.has_submitted(|step| matches!(step, Step::Fulfil(_))) {
-            self.submit(Step::Fulfil(ours.version), &json!({}));
+            && !current.completed
+            && !current.deleted;
+        if !is_shipped || !shop_awaits_completion {
+            return;
+        }
+
+        let is_submitted = self.has_submitted(|command| matches!(command, InboxCommand::Fulfil(_)));
+        if self.may_have_just_become_complete() && !is_submitted {
+            self.submit(InboxCommand::Fulfil(ours.version), &json!({}));
         }
     }
-}
 
-/// An order of virtual products has no shipment, and so no date.
-fn was_shipped_by(ours: &OurOrder, moment: Timestamp) -> bool {
-    ours.ledger.fulfilment() == Fulfilment::Shipped && ours.shipped_at.is_none_or(|at| at <= moment)
-}
+    /// Whether this event has brought something that can make a shipped order complete: a payment,
+    /// a refund, a reopening, another total, or the end of a hold.
+    fn may_have_just_become_complete(&self) -> bool {
+        let has_submitted_change = self.has_submitted(|command| {
+            matches!(
+                command,
+                InboxCommand::Pay | InboxCommand::Refund(_) | InboxCommand::Reopen(_)
+            )
+        });
+        if has_submitted_change {
+            return true;
+        }
 
-/// Why an operator has to decide whether a fully refunded order is cancelled.
-fn obstacle_to_cancelling(ours: &OurOrder) -> IssueCode {
-    if ours.ledger.has_gift_card() {
-        IssueCode::RefundedExceptGiftCard
-    } else {
-        IssueCode::RefundedButShipped
+        // Compare the snapshots too, because a process may have died after it submitted the change.
+        let current = &self.facts.current;
+        let Some(previous) = &self.facts.previous else {
+            return false;
+        };
+
+        previous.payment.is_none()
+            || previous.refund_ids != current.refund_ids
+            || previous.total != current.total
+            || (previous.on_hold && !current.on_hold)
     }
+}
+
+/// Whether the order is fully shipped, and its first shipment was known by this moment. An order of
+/// virtual products has no shipment and so no date: it counts as shipped at any moment.
+fn was_shipped_by(ours: &OurOrder, moment: Timestamp) -> bool {
+    let is_fully_shipped = ours.ledger.fulfilment() == Fulfilment::Shipped;
+    is_fully_shipped && ours.shipped_at.is_none_or(|at| at <= moment)
 }

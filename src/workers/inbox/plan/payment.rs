@@ -1,12 +1,12 @@
-//! The payment of an order. A shop order is paid once, as a whole.
+//! The payment of an order. A shop's order is paid once, as a whole.
 
 use connector::shop::{ShopPayment, ShopRefund};
 use model::ledger::OrderState;
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::refunds::Refunds;
-use super::{OurOrder, Plan, Step};
+use super::refunds::PendingRefunds;
+use super::{InboxCommand, InboxPlanner, OurOrder};
 use crate::db;
 use crate::issues::{Issue, IssueCode, State};
 use crate::money::{Currency, exact};
@@ -21,131 +21,220 @@ const WAITING: &[IssueCode] = &[
     IssueCode::PaymentAwaitingRefund,
 ];
 
-impl Plan<'_> {
-    pub(super) fn pay(&mut self, ours: &OurOrder, refunds: &Refunds) {
+/// The shop's payment, with the amount that we have worked out for it.
+struct PaymentToRecord<'a> {
+    payment: &'a ShopPayment,
+    amount: Decimal,
+    currency: Currency,
+}
+
+impl PaymentToRecord<'_> {
+    fn issue(&self, code: IssueCode) -> Issue {
+        Issue::new(code)
+            .amount(self.amount, self.currency)
+            .paid_at(self.payment.paid_at)
+    }
+}
+
+impl InboxPlanner<'_> {
+    /// Records the shop's payment if our order has none, or raises an issue that says why not.
+    ///
+    /// Shops report no amount, so it is the order's total less the refunds before the payment. An
+    /// order costs 100, and 20 are refunded before the bank transfer arrives: the payment is 80.
+    pub(super) fn plan_payment(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
         if !ours.ledger.paid().is_zero() {
             return;
         }
-        if self.is_payment_left_to_operator(ours) {
-            return self.keep(LEFT_TO_OPERATOR);
-        }
-        let current = &self.facts.current;
-        let (Some(payment), Some((gross, currency))) = (&current.payment, current.total) else {
-            self.keep(LEFT_TO_OPERATOR);
-            return self.keep(WAITING);
-        };
-        let first_seen = self.first_seen_amount();
-        let is_uncertain = first_seen.is_none() && payment.deferred && refunds.awaits_shop;
-        let (amount, currency) =
-            first_seen.unwrap_or((gross - self.refunded_before(ours, payment), currency));
-        let issue = |code| {
-            Issue::new(code)
-                .amount(amount, currency)
-                .paid_at(payment.paid_at)
-        };
-        match ours.ledger.state() {
-            _ if amount <= Decimal::ZERO && !is_uncertain => {}
-            OrderState::Cancelled(_) if ours.erased || !self.is_payment_news() => {}
 
-            OrderState::Abandoned => {}
-            _ if is_uncertain => self.raise(Issue::new(IssueCode::PaymentAwaitingRefund)),
-            OrderState::Rejected => self.raise(issue(IssueCode::PaymentAwaitingOrder)),
-            _ => {
-                // The ledger takes a refund that follows the payment for money that was returned.
-                let mut unpaid = gross - amount;
-                for refund in &refunds.ready {
-                    if refund.amount <= unpaid && self.is_before(ours, refund, payment) {
-                        unpaid -= refund.amount;
-                        self.send_refund(ours, refund);
-                    }
-                }
-                let body = json!({
-                    "orderId": ours.order_id,
-                    "amount": amount.to_string(),
-                    "currency": currency.code(),
-                    "method": payment.method,
-                    "reference": payment.reference,
-                    "paidAt": db::rfc3339(payment.paid_at),
-                });
-                let Some(rejection) = self.submit(Step::Pay, &body) else {
-                    return;
-                };
-                self.raise(match rejection.code {
-                    Some(Code::Overpayment | Code::CurrencyMismatch) => {
-                        issue(IssueCode::PaymentMismatch)
-                    }
-                    _ => issue(IssueCode::PaymentNotSent).detail(&rejection.detail),
-                });
+        if self.is_payment_left_to_operator(ours) {
+            self.keep_issues(LEFT_TO_OPERATOR);
+            return;
+        }
+
+        let current = &self.facts.current;
+        let (Some(payment), Some((total, currency))) = (&current.payment, current.total) else {
+            // This snapshot shows no payment, but that does not undo one that was seen earlier.
+            self.keep_issues(LEFT_TO_OPERATOR);
+            self.keep_issues(WAITING);
+            return;
+        };
+
+        let state = ours.ledger.state();
+        if state == OrderState::Abandoned {
+            return;
+        }
+
+        // A cancelled order takes only a payment that is new, and none after its erasure.
+        if state.is_cancelled() && (ours.erased || !self.is_payment_new()) {
+            return;
+        }
+
+        // With a method that is paid late, the amount depends on whether a refund came before the
+        // payment. So the payment waits until the shop has told us the refund's date.
+        let first_seen = self.first_seen_amount();
+        if first_seen.is_none() && payment.deferred && refunds.any_awaits_details {
+            self.raise(Issue::new(IssueCode::PaymentAwaitingRefund));
+            return;
+        }
+
+        let (amount, currency) = match first_seen {
+            Some(first_seen) => first_seen,
+            None => (total - self.refunded_before(ours, payment), currency),
+        };
+        if amount <= Decimal::ZERO {
+            return;
+        }
+        let to_record = PaymentToRecord {
+            payment,
+            amount,
+            currency,
+        };
+
+        // The ERP has rejected the order, so there is no sale to pay yet.
+        if state == OrderState::Rejected {
+            self.raise(to_record.issue(IssueCode::PaymentAwaitingOrder));
+            return;
+        }
+
+        self.send_refunds_before_payment(ours, refunds, payment, total - amount);
+        self.submit_payment(ours, &to_record);
+    }
+
+    /// Sends the refunds that came before the payment, as far as they fit into `unpaid`, the part
+    /// of the total that the payment does not cover.
+    ///
+    /// These refunds moved no money. They have to be recorded first, because the ledger takes a
+    /// refund that follows the payment for money that went back to the customer.
+    fn send_refunds_before_payment(
+        &mut self,
+        ours: &OurOrder,
+        refunds: &PendingRefunds,
+        payment: &ShopPayment,
+        mut unpaid: Decimal,
+    ) {
+        for refund in &refunds.ready {
+            if refund.amount <= unpaid && self.is_refund_before_payment(ours, refund, payment) {
+                unpaid -= refund.amount;
+                self.send_refund(ours, refund);
             }
         }
     }
 
-    /// A payment that an operator may have booked is never sent. The one exception is a mismatch
-    /// that is still open when the shop's change makes the order fit.
+    /// Submits `payments.create`. If that is rejected, an issue asks an operator to book the
+    /// payment.
+    fn submit_payment(&mut self, ours: &OurOrder, to_record: &PaymentToRecord<'_>) {
+        let payment = to_record.payment;
+        let body = json!({
+            "orderId": ours.order_id,
+            "amount": to_record.amount.to_string(),
+            "currency": to_record.currency.code(),
+            "method": payment.method,
+            "reference": payment.reference,
+            "paidAt": db::rfc3339(payment.paid_at),
+        });
+
+        let Some(rejection) = self.submit(InboxCommand::Pay, &body) else {
+            return;
+        };
+
+        let issue = match rejection.code {
+            Some(Code::Overpayment | Code::CurrencyMismatch) => {
+                to_record.issue(IssueCode::PaymentMismatch)
+            }
+            _ => to_record
+                .issue(IssueCode::PaymentNotSent)
+                .detail(&rejection.detail),
+        };
+        self.raise(issue);
+    }
+
+    /// Whether an issue has asked an operator to book the payment by hand. The service then never
+    /// sends the payment, because it could be booked twice.
+    ///
+    /// There is one exception. A payment of 25 did not fit an order of 20, and the shop's edit then
+    /// raises the order to 25. If the issue is still open at that point, the payment is sent.
     fn is_payment_left_to_operator(&self, ours: &OurOrder) -> bool {
-        let fits = |(amount, currency): (Decimal, Currency)| {
-            (ours.ledger.state().is_in_erp() || ours.ledger.state() == OrderState::Accepted)
-                && ours.ledger.order().currency == currency.code()
-                && ours
-                    .ledger
-                    .balance()
-                    .payable()
-                    .is_some_and(|unpaid| amount <= unpaid)
-        };
-        let is_final = |(issue, state): &(Issue, State)| {
-            *state == State::Closed || !amount_of(issue).is_some_and(fits)
-        };
-        self.has(IssueCode::PaymentNotSent) || self.all(IssueCode::PaymentMismatch).any(is_final)
+        if self.has_issue(IssueCode::PaymentNotSent) {
+            return true;
+        }
+
+        self.stored_issues(IssueCode::PaymentMismatch)
+            .any(|(issue, state)| *state == State::Closed || !payment_fits_now(issue, ours))
     }
 
-    /// The shop reports no amount. The total when the order was first seen paid counts, not that
-    /// after a later edit.
+    /// The amount that was worked out when the order was first seen paid, if an issue has stored
+    /// it. That amount still counts after a later edit has changed the total.
     fn first_seen_amount(&self) -> Option<(Decimal, Currency)> {
-        let waiting = self
-            .all(IssueCode::PaymentAwaitingOrder)
-            .chain(self.all(IssueCode::PaymentMismatch));
-        waiting.map(|(issue, _)| issue).find_map(amount_of)
+        self.stored_issues(IssueCode::PaymentAwaitingOrder)
+            .chain(self.stored_issues(IssueCode::PaymentMismatch))
+            .find_map(|(issue, _)| amount_of(issue))
     }
 
-    /// What was refunded before the payment is not part of it.
+    /// The sum of the shop's refunds that came before the payment.
     fn refunded_before(&self, ours: &OurOrder, payment: &ShopPayment) -> Decimal {
-        let listed = self.facts.current.refunds.iter().flatten();
-        listed
-            .filter(|refund| self.is_before(ours, refund, payment))
+        self.listed_refunds()
+            .filter(|refund| self.is_refund_before_payment(ours, refund, payment))
             .map(|refund| refund.amount)
             .sum()
     }
 
-    /// Without dates, a refund came first if we saw it first, or if the method is paid late.
-    pub(super) fn is_before(
+    /// Whether the shop made a refund before it got the payment, which is not recorded yet.
+    pub(super) fn is_refund_before_payment(
         &self,
         ours: &OurOrder,
         refund: &ShopRefund,
         payment: &ShopPayment,
     ) -> bool {
-        let mut stored = ours.ledger.refunds().iter().map(|entry| &entry.refund);
-        let stored = stored.find(|stored| stored.external_refund_id.as_ref() == Some(&refund.id));
-        let fetched_at = self
-            .fetched_refund(&refund.id)
-            .and_then(|fetched| fetched.refunded_at);
-        let refunded_at = fetched_at.or(stored.and_then(|stored| stored.refunded_at));
-        refunded_at
-            .filter(|at| *at != payment.paid_at)
-            .map_or(payment.deferred || stored.is_some(), |at| {
-                at < payment.paid_at
-            })
+        let fetched = self.fetched_refunds().find(|other| other.id == refund.id);
+        let recorded = ours
+            .ledger
+            .refunds()
+            .iter()
+            .map(|entry| &entry.refund)
+            .find(|other| other.external_refund_id.as_ref() == Some(&refund.id));
+
+        let fetched_date = fetched.and_then(|fetched| fetched.refunded_at);
+        let recorded_date = recorded.and_then(|recorded| recorded.refunded_at);
+        if let Some(refunded_at) = fetched_date.or(recorded_date)
+            && refunded_at != payment.paid_at
+        {
+            return refunded_at < payment.paid_at;
+        }
+
+        // The refund's date is unknown, or the same as the payment's. Assume that the refund came
+        // first if we saw it first, or if the method is paid late, like cash on delivery.
+        recorded.is_some() || payment.deferred
     }
 
-    fn is_payment_news(&self) -> bool {
-        self.facts
-            .previous
-            .as_ref()
-            .is_none_or(|previous| previous.payment.is_none())
-            || self.has(IssueCode::PaymentAwaitingRefund)
-            || self.has(IssueCode::PaymentAwaitingOrder)
+    /// Whether the payment is still to be dealt with: no previous snapshot had it, or an issue says
+    /// that it has been waiting since.
+    fn is_payment_new(&self) -> bool {
+        let previous = self.facts.previous.as_ref();
+        let was_paid_before = previous.is_some_and(|previous| previous.payment.is_some());
+        let has_been_waiting = self.has_issue(IssueCode::PaymentAwaitingRefund)
+            || self.has_issue(IssueCode::PaymentAwaitingOrder);
+
+        !was_paid_before || has_been_waiting
     }
 }
 
+/// Whether our order could now take the payment whose amount and currency an issue has stored.
+fn payment_fits_now(issue: &Issue, ours: &OurOrder) -> bool {
+    let Some((amount, currency)) = amount_of(issue) else {
+        return false;
+    };
+    let Some(unpaid) = ours.ledger.balance().payable() else {
+        return false;
+    };
+
+    ours.is_in_erp_or_on_its_way()
+        && ours.ledger.order().currency == currency.code()
+        && amount <= unpaid
+}
+
+/// The amount and the currency in an issue's parameters, if it has both.
 fn amount_of(issue: &Issue) -> Option<(Decimal, Currency)> {
-    exact(issue.params.amount.as_ref()?).zip(Currency::from_code(issue.params.currency.as_ref()?))
+    let amount = exact(issue.params.amount.as_ref()?)?;
+    let currency = Currency::from_code(issue.params.currency.as_ref()?)?;
+    Some((amount, currency))
 }

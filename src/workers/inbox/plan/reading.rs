@@ -1,18 +1,27 @@
-//! Differences between the shop's order and ours that are not edits.
+//! Removes the differences between the shop's order and ours that nobody has made as an edit.
+//!
+//! They arise when the shop anonymises an order, and when we read more of an order today than we
+//! did at its import. A *checkout field* is an extra field of the shop's checkout, such as a house
+//! number, that the connector adds to the lines of an address.
 
 use connector::shop::variation_of;
 use model::order::{Address, Order, OrderLine, diff};
 
-use super::{OurOrder, Plan};
+use super::{InboxPlanner, OurOrder};
 
-impl Plan<'_> {
-    /// A version of the shop's order. Once that is anonymised, our personal data stands in for the
-    /// shop's, so that only goods and money are compared, and no difference quotes what was erased.
-    pub(super) fn ignoring_erasure(&self, ours: &OurOrder, theirs: &Order) -> Order {
+impl InboxPlanner<'_> {
+    /// Returns a version of the shop's order for comparing with ours. It is unchanged, unless the
+    /// shop has anonymised the order.
+    ///
+    /// In that case only the goods and the money are the shop's, and everything else is taken from
+    /// our order. So the placeholders are no edit, and no difference quotes what the shop has
+    /// erased.
+    pub(super) fn without_anonymisation(&self, ours: &OurOrder, shop_order: &Order) -> Order {
         if !self.facts.current.anonymized {
-            return theirs.clone();
+            return shop_order.clone();
         }
-        let ours = ours.ledger.order();
+
+        let our_order = ours.ledger.order();
         let Order {
             currency,
             mut items,
@@ -20,98 +29,197 @@ impl Plan<'_> {
             discounts,
             payment,
             ..
-        } = theirs.clone();
+        } = shop_order.clone();
+
+        // The attributes of a line can be personal data too, such as an engraving.
         for line in &mut items {
-            if let Some(known) = line.line_id.as_ref().and_then(|id| ours.line(id)) {
-                line.attributes.clone_from(&known.attributes);
+            if let Some(our_line) = line_with_same_id(our_order, line) {
+                line.attributes.clone_from(&our_line.attributes);
             }
         }
+
         Order {
             currency,
             items,
             totals,
             discounts,
             payment,
-            ..ours.clone()
+            ..our_order.clone()
         }
     }
 
-    /// The shop's order without the variant ids and checkout fields that were not read when ours
-    /// was imported. An address that the shop has changed is read in full, except for a house
-    /// number that the change has made obsolete.
-    pub(super) fn as_first_read(
+    /// Returns the shop's order as we would have read it when our order was imported.
+    ///
+    /// New settings or a new version can read variant ids and checkout fields that were not read
+    /// then. Those must not look like an edit, so our values stay where nothing else has changed.
+    pub(super) fn as_read_at_import(
         &self,
         ours: &OurOrder,
         baseline: Option<&Order>,
-        wanted: &Order,
+        shop_order: &Order,
     ) -> Order {
-        let mut order = wanted.clone();
-        let is_earlier = self
-            .facts
-            .shop
-            .reading_changed_at
-            .is_some_and(|at| ours.created_at <= at);
-        let ours = ours.ledger.order();
+        let our_order = ours.ledger.order();
+        let reading_changed_at = self.facts.shop.reading_changed_at;
+        let was_read_differently = reading_changed_at.is_some_and(|at| ours.created_at <= at);
+        let mut order = shop_order.clone();
+
         for line in &mut order.items {
-            let Some(known) = line.line_id.as_ref().and_then(|id| ours.line(id)) else {
+            let Some(our_line) = line_with_same_id(our_order, line) else {
                 continue;
             };
-            let was_not_read = is_earlier && known.variant_id.is_none() && known.name == line.name;
-            if was_not_read || is_same_choice(known, line) {
-                line.variant_id.clone_from(&known.variant_id);
+
+            let variant_was_not_read =
+                was_read_differently && our_line.variant_id.is_none() && our_line.name == line.name;
+            if variant_was_not_read || is_same_choice(our_line, line) {
+                line.variant_id.clone_from(&our_line.variant_id);
             }
         }
-        let choose = |of: fn(&Order) -> &Option<Address>, lines: &[String]| {
-            let mut new = of(wanted).clone()?;
-            let Some(ours) = of(ours) else {
-                return Some(new);
-            };
-            let is_unchanged = baseline.is_none_or(|baseline| of(baseline) == of(wanted));
-            if is_earlier && is_unchanged && only_adds_fields(ours, &new, lines) {
-                return Some(ours.clone());
-            }
-            let old = baseline
-                .and_then(|baseline| of(baseline).as_ref())
-                .unwrap_or(&new);
-            if has_obsolete_number(
-                street(&ours.lines),
-                street(&old.lines),
-                street(&new.lines),
-                street(lines),
-            ) {
-                street(lines).clone_into(&mut new.lines[0]);
-            }
-            Some(new)
-        };
+
         let standard_lines = &self.facts.current.standard_lines;
-        order.billing_address = choose(|order| &order.billing_address, &standard_lines.billing);
-        order.shipping_address = choose(|order| &order.shipping_address, &standard_lines.shipping);
+        let billing = AddressVersions {
+            ours: our_order.billing_address.as_ref(),
+            baseline: baseline.and_then(|baseline| baseline.billing_address.as_ref()),
+            has_baseline: baseline.is_some(),
+            current: shop_order.billing_address.as_ref(),
+            standard_lines: &standard_lines.billing,
+        };
+        let shipping = AddressVersions {
+            ours: our_order.shipping_address.as_ref(),
+            baseline: baseline.and_then(|baseline| baseline.shipping_address.as_ref()),
+            has_baseline: baseline.is_some(),
+            current: shop_order.shipping_address.as_ref(),
+            standard_lines: &standard_lines.shipping,
+        };
+        order.billing_address = billing.wanted(was_read_differently);
+        order.shipping_address = shipping.wanted(was_read_differently);
+
         order
     }
 }
 
-/// Whether a line still has its variation and its options. What a plugin adds later can look like
-/// an attribute, and so change the variant id.
-fn is_same_choice(ours: &OrderLine, new: &OrderLine) -> bool {
-    ours.variant_id.as_deref().map(variation_of) == new.variant_id.as_deref().map(variation_of)
-        && !diff::has_other_options(ours, new)
+/// The versions of one address of an order: its billing address, or its shipping address.
+struct AddressVersions<'a> {
+    /// The address in our order.
+    ours: Option<&'a Address>,
+    /// The shop's address when we last compared the order.
+    baseline: Option<&'a Address>,
+    /// Whether the shop's order of that time is known, with or without this address.
+    has_baseline: bool,
+    /// The shop's address now, with its checkout fields.
+    current: Option<&'a Address>,
+    /// The lines of `current` without the checkout fields.
+    standard_lines: &'a [String],
 }
 
-fn street(lines: &[String]) -> &str {
-    lines.first().map_or("", String::as_str)
-}
-
-/// Whether `new` is our address with more checkout fields. `standard` are its lines without any.
-fn only_adds_fields(ours: &Address, new: &Address, standard: &[String]) -> bool {
-    let is_within = |some: &[String], all: &[String]| {
-        words(some).all(|word| words(all).any(|other| other == word))
-    };
-    let has_same_rest = *ours
-        == Address {
-            lines: ours.lines.clone(),
-            ..new.clone()
+impl AddressVersions<'_> {
+    /// The address that our order should have. That is the shop's current address, with two
+    /// exceptions. `was_read_differently` says that our order may lack checkout fields.
+    fn wanted(&self, was_read_differently: bool) -> Option<Address> {
+        let current = self.current?;
+        let Some(ours) = self.ours else {
+            return Some(current.clone());
         };
-    has_same_rest && is_within(standard, &ours.lines) && is_within(&ours.lines, &new.lines)
+
+        // Our address stays if the shop has not changed it, and we only read more of it today.
+        let shop_has_changed_it = self.has_baseline && self.baseline != self.current;
+        if was_read_differently
+            && !shop_has_changed_it
+            && only_adds_checkout_fields(ours, current, self.standard_lines)
+        {
+            return Some(ours.clone());
+        }
+
+        // A house number in a checkout field is left out if staff have typed another one.
+        let streets = Streets {
+            ours: street(&ours.lines),
+            baseline: street(&self.baseline.unwrap_or(current).lines),
+            current: street(&current.lines),
+            typed: street(self.standard_lines),
+        };
+        let mut wanted = current.clone();
+        if streets.has_obsolete_house_number() {
+            streets.typed.clone_into(&mut wanted.lines[0]);
+        }
+        Some(wanted)
+    }
+}
+
+/// The versions of an address's first line.
+struct Streets<'a> {
+    /// The street in our order.
+    ours: &'a str,
+    /// The shop's street when we last compared the order, with the checkout field.
+    baseline: &'a str,
+    /// The shop's street now, with the checkout field.
+    current: &'a str,
+    /// The shop's street now, without the checkout field.
+    typed: &'a str,
+}
+
+impl Streets<'_> {
+    /// Whether staff have typed a house number into the street, and left the old number in the
+    /// checkout field, which the shop may hide from them.
+    ///
+    /// The customer enters "Main Street", and "5" in the checkout field, so we have "Main Street
+    /// 5". Staff change the street to "Main Street 7". We now read "Main Street 7 5", and the 5 is
+    /// obsolete.
+    fn has_obsolete_house_number(&self) -> bool {
+        let Some(checkout_field) = self.current.strip_prefix(self.typed) else {
+            return false;
+        };
+        if checkout_field.is_empty() {
+            return false;
+        }
+
+        // Our street still ends with the field. It is obsolete if the typed part has gained a
+        // number.
+        if let Some(typed_before) = self.ours.strip_suffix(checkout_field) {
+            return count_numbers(self.typed) > count_numbers(typed_before);
+        }
+
+        // Our street lacks the field. The field stays out if the shop has not changed it, and we
+        // have left it out before: for the baseline, or already for the current snapshot.
+        let Some(typed_in_baseline) = self.baseline.strip_suffix(checkout_field) else {
+            return false;
+        };
+        let was_left_out = self.ours == typed_in_baseline || self.ours == self.typed;
+
+        was_left_out && count_numbers(self.typed) > 0
+    }
+}
+
+/// The line of `order` that has the same `lineId` as `line`.
+fn line_with_same_id<'a>(order: &'a Order, line: &OrderLine) -> Option<&'a OrderLine> {
+    order.line(line.line_id.as_ref()?)
+}
+
+/// Whether the customer's choice is the same in both lines: the same variation, with the same
+/// options. Their variant ids can still differ, because what a plugin adds to a line later can look
+/// like an attribute.
+fn is_same_choice(our_line: &OrderLine, shop_line: &OrderLine) -> bool {
+    let our_variation = our_line.variant_id.as_deref().map(variation_of);
+    let shop_variation = shop_line.variant_id.as_deref().map(variation_of);
+
+    our_variation == shop_variation && !diff::has_other_options(our_line, shop_line)
+}
+
+/// Whether the shop's address is our address with nothing but checkout fields added, such as "Main
+/// Street 5" where we have "Main Street". `standard_lines` are the shop's lines without any.
+fn only_adds_checkout_fields(ours: &Address, current: &Address, standard_lines: &[String]) -> bool {
+    let current_with_our_lines = Address {
+        lines: ours.lines.clone(),
+        ..current.clone()
+    };
+    let differs_only_in_lines = *ours == current_with_our_lines;
+
+    differs_only_in_lines
+        && has_all_words_of(&ours.lines, standard_lines)
+        && has_all_words_of(&current.lines, &ours.lines)
+}
+
+/// Whether every word of `part` occurs somewhere in `lines`.
+fn has_all_words_of(lines: &[String], part: &[String]) -> bool {
+    words(part).all(|word| words(lines).any(|other| other == word))
 }
 
 fn words(lines: &[String]) -> impl Iterator<Item = &str> {
@@ -121,27 +229,15 @@ fn words(lines: &[String]) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Whether staff have typed a house number into the street, and left the checkout field, which the
-/// shop may hide from them. `old` and `new` are the shop's streets with that field, and `typed` is
-/// the new one without it.
-fn has_obsolete_number(ours: &str, old: &str, new: &str, typed: &str) -> bool {
-    let numbers = |street: &str| {
-        street
-            .split(' ')
-            .filter(|word| word.contains(char::is_numeric))
-            .count()
-    };
-    let Some(field) = new.strip_prefix(typed).filter(|field| !field.is_empty()) else {
-        return false;
-    };
-    match ours.strip_suffix(field) {
-        Some(our_street) => numbers(typed) > numbers(our_street),
-        // The field was left out for an earlier snapshot, or already for this one.
-        None => {
-            numbers(typed) > 0
-                && old
-                    .strip_suffix(field)
-                    .is_some_and(|old| ours == old || ours == typed)
-        }
-    }
+/// The first line of an address.
+fn street(lines: &[String]) -> &str {
+    lines.first().map_or("", String::as_str)
+}
+
+/// How many words of a street contain a digit: two in "5th Avenue 12b".
+fn count_numbers(street: &str) -> usize {
+    street
+        .split(' ')
+        .filter(|word| word.contains(char::is_numeric))
+        .count()
 }

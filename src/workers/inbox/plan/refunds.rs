@@ -1,10 +1,13 @@
 //! The refunds of an order. Each is either sent once or left to an operator, never both.
+//!
+//! A snapshot *lists* its refunds with their amounts. Their lines and dates have to be *fetched*
+//! from the shop's API. A refund is *recorded* once our ledger has it.
 
 use connector::shop::{ShopRefund, Stage};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use super::{Action, Facts, OurOrder, Plan, Step};
+use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder};
 use crate::db::{self, Timestamp};
 use crate::issues::{Issue, IssueCode, State, refund_subject};
 
@@ -13,320 +16,413 @@ const MAX_REFUNDS: usize = 20;
 
 /// The shop's refunds that are not dealt with yet.
 #[derive(Debug, Default)]
-pub(super) struct Refunds {
-    /// Those that can be sent now, oldest first.
+pub(super) struct PendingRefunds {
+    /// The refunds that can be sent now, oldest first.
     pub(super) ready: Vec<ShopRefund>,
-    /// Whether one of them waits for its details.
-    pub(super) awaits_shop: bool,
-    /// Whether any refund of the order was sent, or is going to be.
-    pub(super) any_is_ours: bool,
+    /// Whether a refund waits until the shop returns its lines and its date.
+    pub(super) any_awaits_details: bool,
+    /// Whether the service has sent a refund of this order, or is going to. If not, all the refunds
+    /// are left to operators.
+    pub(super) service_sends_any: bool,
 }
 
-impl<'a> Plan<'a> {
-    /// Finds the refunds to send, and raises the issues of those that have to wait.
-    pub(super) fn classify_refunds(&mut self, ours: &OurOrder) -> Refunds {
-        let Facts { current, shop, .. } = self.facts;
-        let mut refunds = Refunds {
-            any_is_ours: !ours.refunds.is_empty(),
-            ..Refunds::default()
+impl<'a> InboxPlanner<'a> {
+    /// Finds the refunds that are still to be sent, and raises the issues of those that have to
+    /// wait. Also deals with recorded refunds that the shop has deleted.
+    pub(super) fn find_pending_refunds(&mut self, ours: &OurOrder) -> PendingRefunds {
+        let current = &self.facts.current;
+        let mut pending = PendingRefunds {
+            service_sends_any: !ours.refunds.is_empty(),
+            ..PendingRefunds::default()
         };
-        // The withdrawal of a refund raises this issue if the ERP cannot follow it.
-        self.keep_where(|issue, _| {
-            issue.code == IssueCode::RefundDeleted
-                && issue
-                    .params
-                    .value
-                    .as_ref()
-                    .is_some_and(|id| !is_sent(ours, id))
-        });
-        if current.refund_ids.len() > MAX_REFUNDS || (current.refunds.is_none() && !shop.has_api) {
-            let subject = self.subject(&current.refund_ids.join(","));
-            self.raise(
-                Issue::new(IssueCode::RefundsUnreadable)
-                    .subject(&subject)
-                    .value(&current.refund_ids.len().to_string()),
-            );
-            self.keep_where(|issue, _| {
-                matches!(
-                    issue.code,
-                    IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent
-                )
-            });
-            return refunds;
+
+        self.keep_issues_of_withdrawn_refunds(ours);
+
+        let are_too_many = current.refund_ids.len() > MAX_REFUNDS;
+        let are_unreadable = current.refunds.is_none() && !self.facts.shop.has_api;
+        if are_too_many || are_unreadable {
+            self.leave_all_refunds_to_operator();
+            return pending;
         }
+
         for id in &current.refund_ids {
-            let listed = current
-                .refunds
-                .iter()
-                .flatten()
-                .find(|refund| refund.id == *id);
-            // A refund of zero only returns goods to the shop's stock.
-            if is_sent(ours, id) || listed.is_some_and(|refund| refund.amount.is_zero()) {
-                continue;
-            }
-            let subject = self.subject(id);
-            if self.is_left_to_operator(&subject) {
-                self.keep_where(|issue, _| issue.subject == subject);
-                continue;
-            }
-            match self.details(id, listed) {
-                Ok(refund) => refunds.ready.push(refund.clone()),
-                Err(reason) => {
-                    refunds.awaits_shop = true;
-                    refunds.any_is_ours |= !self.is_too_old(ours, None);
-                    let issue =
-                        self.refund_issue(IssueCode::RefundAwaitingDetails, ours, id, listed);
-                    self.raise(issue.detail(reason));
-                }
-            }
+            self.classify_refund(ours, id, &mut pending);
         }
+
         if current.deleted {
-            self.find_hidden_refunds(ours, &mut refunds);
+            self.follow_refunds_of_deleted_order(ours, &mut pending);
         } else {
-            self.check_deleted_refunds(ours);
+            for id in self.refunds_no_longer_listed(ours) {
+                self.withdraw_deleted_refund(id);
+            }
         }
-        refunds.any_is_ours |= refunds
+
+        let sends_ready_refund = pending
             .ready
             .iter()
-            .any(|refund| !self.is_too_old(ours, refund.refunded_at));
-        refunds
+            .any(|refund| !self.is_too_old_to_send(ours, refund.refunded_at));
+        if sends_ready_refund {
+            pending.service_sends_any = true;
+        }
+
+        pending
     }
 
-    /// An operator who was asked to write a credit note may have done so without closing the issue.
-    fn is_left_to_operator(&self, subject: &str) -> bool {
+    /// Keeps the issues of refunds that we have withdrawn, and that the ERP still has. The planner
+    /// could not raise them again, because our order no longer has those refunds.
+    fn keep_issues_of_withdrawn_refunds(&mut self, ours: &OurOrder) {
+        self.keep_issues_where(|issue, _| {
+            let refund_id = issue.params.value.as_ref();
+            issue.code == IssueCode::RefundDeleted
+                && refund_id.is_some_and(|id| !ours.has_refund(id))
+        });
+    }
+
+    /// Raises one issue for all the refunds of the order, and keeps the issues of single refunds.
+    fn leave_all_refunds_to_operator(&mut self) {
+        let ids = &self.facts.current.refund_ids;
+
+        // The subject names all the ids, so that a further refund raises a new issue.
+        let issue = Issue::new(IssueCode::RefundsUnreadable)
+            .subject(&self.refund_subject(&ids.join(",")))
+            .value(&ids.len().to_string());
+        self.raise(issue);
+
+        self.keep_issues_where(|issue, _| {
+            matches!(
+                issue.code,
+                IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent
+            )
+        });
+    }
+
+    /// Decides whether one of the shop's refunds needs nothing, is ready to be sent, or has to wait
+    /// for its details. Notes the last two cases in `pending`.
+    fn classify_refund(&mut self, ours: &OurOrder, id: &str, pending: &mut PendingRefunds) {
+        if ours.has_refund(id) {
+            return;
+        }
+
+        // A refund of zero only returns goods to the shop's stock.
+        let listed = self.listed_refunds().find(|refund| refund.id == id);
+        if listed.is_some_and(|refund| refund.amount.is_zero()) {
+            return;
+        }
+
+        let subject = self.refund_subject(id);
+        if self.is_refund_left_to_operator(&subject) {
+            self.keep_issues_where(|issue, _| issue.subject == subject);
+            return;
+        }
+
+        match self.refund_with_details(listed) {
+            Ok(refund) => pending.ready.push(refund.clone()),
+            Err(reason) => {
+                pending.any_awaits_details = true;
+                if !self.is_too_old_to_send(ours, None) {
+                    pending.service_sends_any = true;
+                }
+
+                let issue = self.refund_issue(IssueCode::RefundAwaitingDetails, ours, id, listed);
+                self.raise(issue.detail(reason));
+            }
+        }
+    }
+
+    /// Whether the refund with this subject is an operator's task, so that the service must never
+    /// send it.
+    ///
+    /// That is so once any of its issues is closed. An open issue counts too, unless it only says
+    /// that the refund waits for its details: an operator who was asked to write a credit note may
+    /// have done so without closing the issue.
+    fn is_refund_left_to_operator(&self, subject: &str) -> bool {
         self.facts.issues.iter().any(|(issue, state)| {
-            issue.subject == subject
-                && (*state == State::Closed || issue.code != IssueCode::RefundAwaitingDetails)
+            let asks_operator = issue.code != IssueCode::RefundAwaitingDetails;
+            issue.subject == subject && (*state == State::Closed || asks_operator)
         })
     }
 
-    /// A refund with its lines, without which the credit note could have the wrong tax; or why
-    /// they are not known.
-    fn details(
+    /// Returns a listed refund with its lines and its date, or the reason why it has to wait for
+    /// them. Without the lines, the credit note could have the wrong tax.
+    fn refund_with_details(
         &mut self,
-        id: &str,
         listed: Option<&'a ShopRefund>,
     ) -> Result<&'a ShopRefund, &'a str> {
-        let listed = listed.ok_or("The order lists a refund that is unreadable.")?;
+        let Some(listed) = listed else {
+            return Err("The order lists a refund that is unreadable.");
+        };
+
+        // Without an API the details never come, so the refund is sent with its amount alone.
         if !self.facts.shop.has_api {
             return Ok(listed);
         }
-        match self.fetch_refunds()?.iter().find(|refund| refund.id == id) {
-            None => Err("The shop does not return it. If the order is in the trash, restore it."),
-            Some(refund) if refund.amount.is_zero() => {
-                Err("The shop returns it without its amount.")
-            }
-            // A failing database hides the lines of the order and those of the refund alike.
-            Some(refund) if refund.lines.is_empty() && self.facts.current.order.is_err() => {
-                Err("The order is unreadable, too.")
-            }
-            Some(refund) => Ok(refund),
+
+        let fetched = self.fetch_refunds()?;
+        let Some(refund) = fetched.iter().find(|refund| refund.id == listed.id) else {
+            return Err("The shop does not return it. If the order is in the trash, restore it.");
+        };
+
+        if refund.amount.is_zero() {
+            return Err("The shop returns it without its amount.");
         }
+
+        // A refund may really have no lines. But if the order is unreadable too, the shop's
+        // database is probably failing, which hides the lines of both.
+        if refund.lines.is_empty() && self.facts.current.order.is_err() {
+            return Err("The order is unreadable, too.");
+        }
+
+        Ok(refund)
     }
 
+    /// Returns the shop's response to the request for the order's refunds. If that request has not
+    /// been made, plans it and returns an error. The next plan then has the response.
     fn fetch_refunds(&mut self) -> Result<&'a [ShopRefund], &'a str> {
-        if let Some(result) = &self.facts.results.refunds {
-            return result.as_deref().map_err(String::as_str);
+        match &self.facts.results.refunds {
+            Some(Ok(refunds)) => Ok(refunds),
+            Some(Err(error)) => Err(error),
+            None => {
+                self.add_once(InboxAction::FetchRefunds);
+                Err("They have not been requested yet.")
+            }
         }
-        if !self.actions.contains(&Action::FetchRefunds) {
-            self.actions.push(Action::FetchRefunds);
-        }
-        Err("They have not been requested yet.")
     }
 
-    pub(super) fn fetched_refund(&self, id: &str) -> Option<&'a ShopRefund> {
-        self.facts
-            .results
-            .refunds
+    /// The refunds that the shop's API has returned for this event, if it was asked and responded.
+    pub(super) fn fetched_refunds(&self) -> impl Iterator<Item = &'a ShopRefund> + use<'a> {
+        let fetched: &[ShopRefund] = match &self.facts.results.refunds {
+            Some(Ok(refunds)) => refunds,
+            Some(Err(_)) | None => &[],
+        };
+        fetched.iter()
+    }
+
+    /// The refunds in the current snapshot. There are none if one of them is unreadable.
+    pub(super) fn listed_refunds(&self) -> impl Iterator<Item = &'a ShopRefund> + use<'a> {
+        self.facts.current.refunds.iter().flatten()
+    }
+
+    /// The ids of the refunds that the inbox has recorded, and that the current snapshot lacks.
+    pub(super) fn refunds_no_longer_listed<'o>(
+        &self,
+        ours: &'o OurOrder,
+    ) -> impl Iterator<Item = &'o String> + use<'a, 'o> {
+        let listed_ids = &self.facts.current.refund_ids;
+        ours.refunds
             .iter()
-            .flatten()
-            .flatten()
-            .find(|refund| refund.id == id)
+            .filter(move |(id, by_inbox)| *by_inbox && !listed_ids.contains(id))
+            .map(|(id, _)| id)
     }
 
-    pub(super) fn last_refund_at(&self) -> Option<Timestamp> {
-        self.facts
-            .results
-            .refunds
-            .iter()
-            .flatten()
-            .flatten()
-            .filter_map(|refund| refund.refunded_at)
-            .max()
-    }
-
-    /// Whether an order in the trash is refunded in full without listing those refunds.
+    /// Whether the shop's trash hides refunds: a deleted order has the status of a full refund, but
+    /// the refunds that it lists do not come to its total.
     pub(super) fn are_refunds_hidden(&self) -> bool {
         let current = &self.facts.current;
-        let listed: Decimal = current
-            .refunds
-            .iter()
-            .flatten()
-            .map(|refund| refund.amount)
-            .sum();
-        current.deleted
-            && current.stage == Stage::Refunded
-            && current.total.is_none_or(|(gross, _)| listed < gross)
+        if !current.deleted || current.stage != Stage::Refunded {
+            return false;
+        }
+
+        let listed: Decimal = self.listed_refunds().map(|refund| refund.amount).sum();
+        current.total.is_none_or(|(total, _)| listed < total)
     }
 
-    /// A deleted order may not list its refunds. Those that were waiting go on all the same.
-    fn find_hidden_refunds(&mut self, ours: &OurOrder, refunds: &mut Refunds) {
-        let Facts {
-            current,
-            shop,
-            issues,
-            ..
-        } = self.facts;
+    /// A deleted order may not list its refunds. This makes sure that a refund which is known only
+    /// from its issue is not forgotten: it is sent if it was only waiting, or else its issue stays.
+    fn follow_refunds_of_deleted_order(&mut self, ours: &OurOrder, pending: &mut PendingRefunds) {
         if self.are_refunds_hidden() && !ours.ledger.balance().is_fully_refunded() {
-            self.raise(Issue::new(IssueCode::RefundsHidden).subject(&self.subject("hidden")));
+            let subject = self.refund_subject("hidden");
+            self.raise(Issue::new(IssueCode::RefundsHidden).subject(&subject));
         }
-        let known = current
-            .refund_ids
-            .iter()
-            .chain(ours.refunds.iter().map(|(id, _)| id));
-        let known: Vec<String> = known.map(|id| self.subject(id)).collect();
-        for (issue, _) in issues
-            .iter()
-            .filter(|(issue, _)| !known.contains(&issue.subject))
-        {
-            if issue.code == IssueCode::RefundAwaitingDetails
-                && shop.has_api
-                && !self.is_left_to_operator(&issue.subject)
-            {
-                let mut fetched = self.fetch_refunds().unwrap_or_default().iter();
-                match fetched.find(|refund| {
-                    self.subject(&refund.id) == issue.subject && !refund.amount.is_zero()
-                }) {
-                    Some(refund) => refunds.ready.push(refund.clone()),
+
+        let listed_ids = self.facts.current.refund_ids.iter();
+        let recorded_ids = ours.refunds.iter().map(|(id, _)| id);
+        let known_subjects: Vec<String> = listed_ids
+            .chain(recorded_ids)
+            .map(|id| self.refund_subject(id))
+            .collect();
+
+        for (issue, _) in &self.facts.issues {
+            // A refund that is listed or recorded is dealt with in the usual way.
+            if known_subjects.contains(&issue.subject) {
+                continue;
+            }
+
+            let can_still_be_sent = issue.code == IssueCode::RefundAwaitingDetails
+                && self.facts.shop.has_api
+                && !self.is_refund_left_to_operator(&issue.subject);
+            if can_still_be_sent {
+                match self.fetch_refund_of_issue(issue) {
+                    Some(refund) => pending.ready.push(refund.clone()),
                     None => self.raise(issue.clone()),
                 }
-            } else if issue.code.is_about_refund() && issue.code != IssueCode::RefundsHidden {
+                continue;
+            }
+
+            // Whether refunds are still hidden was decided above. Other refund issues stay.
+            if issue.code.is_about_refund() && issue.code != IssueCode::RefundsHidden {
                 self.raise(issue.clone());
             }
         }
     }
 
-    /// Withdraws or reports the refunds that were sent, and that the order does not list any more.
-    fn check_deleted_refunds(&mut self, ours: &OurOrder) {
-        let Facts { current, shop, .. } = self.facts;
-        for (id, _) in ours
-            .refunds
-            .iter()
-            .filter(|(id, by_inbox)| *by_inbox && !current.refund_ids.contains(id))
-        {
-            let deleted =
-                Issue::refund_deleted(&shop.channel, &self.facts.event.external_order_id, id);
-            if !shop.has_api || self.is_left_to_operator(&deleted.subject) {
-                self.raise(deleted);
-                continue;
-            }
-            // An order can arrive without a part of it, so the shop has to confirm.
-            match self.fetch_refunds() {
-                Ok(fetched) if fetched.iter().any(|refund| refund.id == *id) => {}
-                Ok(_) => {
-                    let body = json!({ "externalRefundId": id });
-                    if let Some(rejection) = self.submit(Step::WithdrawRefund(id.clone()), &body) {
-                        self.raise(deleted.detail(&rejection.detail));
-                    }
-                }
+    /// Asks the shop's API for the refund that an issue is about. `None` until the shop has
+    /// returned that refund with its amount.
+    fn fetch_refund_of_issue(&mut self, issue: &Issue) -> Option<&'a ShopRefund> {
+        let fetched = self.fetch_refunds().ok()?;
+        fetched.iter().find(|refund| {
+            self.refund_subject(&refund.id) == issue.subject && !refund.amount.is_zero()
+        })
+    }
 
-                Err(error) => {
-                    self.raise(
-                        Issue::new(IssueCode::RefundMissing)
-                            .subject(&self.subject("missing"))
-                            .detail(error),
-                    );
-                }
+    /// Withdraws a recorded refund that the shop's order no longer lists, once the shop's API has
+    /// confirmed that it is deleted. Raises an issue if that is not possible.
+    fn withdraw_deleted_refund(&mut self, id: &str) {
+        let shop = &self.facts.shop;
+        let deleted = Issue::refund_deleted(&shop.channel, &self.facts.event.external_order_id, id);
+
+        if !shop.has_api || self.is_refund_left_to_operator(&deleted.subject) {
+            self.raise(deleted);
+            return;
+        }
+
+        // A snapshot can arrive with a part missing, so it is no proof of the deletion.
+        let fetched = match self.fetch_refunds() {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                let issue = Issue::new(IssueCode::RefundMissing)
+                    .subject(&self.refund_subject("missing"))
+                    .detail(error);
+                self.raise(issue);
+                return;
             }
+        };
+
+        let still_exists = fetched.iter().any(|refund| refund.id == id);
+        if still_exists {
+            return;
+        }
+
+        let command = InboxCommand::WithdrawRefund(id.to_owned());
+        if let Some(rejection) = self.submit(command, &json!({ "externalRefundId": id })) {
+            self.raise(deleted.detail(&rejection.detail));
         }
     }
 
-    /// Sends the refunds that are ready.
-    pub(super) fn refund(&mut self, ours: &OurOrder, refunds: &Refunds) {
-        // A refund does not overtake its payment. It follows with the same recheck.
-        let payment_waits = |action: &Action| matches!(action, Action::Raise(issue) if issue.code == IssueCode::PaymentAwaitingOrder);
-        if self.actions.iter().any(payment_waits) {
+    /// The sum of the shop's refunds that our ledger does not have yet.
+    ///
+    /// The shop lists refunds of 10, 20 and 30. The service has sent the 10, and an operator has
+    /// booked the 20 by hand. That leaves 30.
+    pub(super) fn unrecorded_refunds(&self, ours: &OurOrder) -> Decimal {
+        let current = &self.facts.current;
+
+        // The amounts are unreadable, but the status says that the refunds come to the total.
+        if current.refunds.is_none()
+            && current.stage == Stage::Refunded
+            && let Some((total, _)) = current.total
+        {
+            let recorded = ours.ledger.balance().refunded;
+            return (total - recorded).max(Decimal::ZERO);
+        }
+
+        let not_sent: Decimal = self
+            .listed_refunds()
+            .filter(|refund| !ours.has_refund(&refund.id))
+            .map(|refund| refund.amount)
+            .sum();
+
+        // A refund that was booked by hand is in the ledger without an id.
+        let booked_by_hand: Decimal = ours
+            .ledger
+            .refunds()
+            .iter()
+            .filter(|entry| entry.id.is_none())
+            .map(|entry| entry.refund.amount)
+            .sum();
+
+        (not_sent - booked_by_hand).max(Decimal::ZERO)
+    }
+
+    /// Sends the refunds that are ready, unless the order's payment is still waiting.
+    pub(super) fn send_ready_refunds(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
+        // A refund must not overtake its payment. Both follow once the ERP has accepted the order.
+        if self.has_raised(|issue| issue.code == IssueCode::PaymentAwaitingOrder) {
             return;
         }
+
         for refund in &refunds.ready {
             self.send_refund(ours, refund);
         }
     }
 
-    /// The sum of the shop's refunds that the ledger does not have yet.
-    pub(super) fn unrecorded_refunds(&self, ours: &OurOrder) -> Decimal {
-        let current = &self.facts.current;
-        // Without their amounts, the status still says that the refunds come to the total.
-        if let (None, Stage::Refunded, Some((total, _))) =
-            (&current.refunds, current.stage, current.total)
-        {
-            return (total - ours.ledger.balance().refunded).max(Decimal::ZERO);
-        }
-        let listed = current.refunds.iter().flatten();
-        let unsent: Decimal = listed
-            .filter(|refund| !is_sent(ours, &refund.id))
-            .map(|refund| refund.amount)
-            .sum();
-        let by_hand = ours
-            .ledger
-            .refunds()
-            .iter()
-            .filter(|entry| entry.id.is_none());
-        (unsent - by_hand.map(|entry| entry.refund.amount).sum::<Decimal>()).max(Decimal::ZERO)
-    }
-
+    /// Submits `refunds.create`. If the refund may already be booked by hand, or the command is
+    /// rejected, an issue leaves the refund to an operator instead.
     pub(super) fn send_refund(&mut self, ours: &OurOrder, refund: &ShopRefund) {
-        let reason = if self
-            .find(IssueCode::RefundsUnreadable, State::Closed)
-            .is_some()
-        {
-            Some("An operator has booked refunds of this order by hand.".to_owned())
-        } else if self.is_too_old(ours, refund.refunded_at) {
-            Some(self.too_old_reason(ours))
-        } else {
-            let body = self.refund_body(ours, refund);
-            self.submit(Step::Refund(refund.id.clone()), &body)
-                .map(|rejection| rejection.detail)
-        };
-        if let Some(reason) = reason {
-            self.raise(
-                self.refund_issue(IssueCode::RefundNotSent, ours, &refund.id, Some(refund))
-                    .detail(&reason),
-            );
+        let not_sent = self.refund_issue(IssueCode::RefundNotSent, ours, &refund.id, Some(refund));
+
+        if self.has_closed_issue(IssueCode::RefundsUnreadable) {
+            self.raise(not_sent.detail("An operator has booked refunds of this order by hand."));
+            return;
+        }
+
+        if self.is_too_old_to_send(ours, refund.refunded_at) {
+            let mut detail = "An operator may have booked it long ago.".to_owned();
+            let would_still_ship = self.facts.current.stage == Stage::Refunded && ours.is_active();
+            if would_still_ship {
+                detail += " The order is not cancelled here: to stop the delivery, cancel it.";
+            }
+            self.raise(not_sent.detail(&detail));
+            return;
+        }
+
+        let body = self.refund_body(ours, refund);
+        if let Some(rejection) = self.submit(InboxCommand::Refund(refund.id.clone()), &body) {
+            self.raise(not_sent.detail(&rejection.detail));
         }
     }
 
-    /// Version 0.1 forgot after the key retention that an operator had booked a refund.
-    fn is_too_old(&self, ours: &OurOrder, refunded_at: Option<Timestamp>) -> bool {
-        refunded_at.unwrap_or(ours.created_at) + self.facts.shop.key_retention < self.facts.now
+    /// Whether a refund is older than the key retention. Version 0.1 forgot after that time that an
+    /// operator had booked a refund by hand, so sending it now could book it twice.
+    fn is_too_old_to_send(&self, ours: &OurOrder, refunded_at: Option<Timestamp>) -> bool {
+        // A refund without a date may be as old as the order.
+        let refunded_at = refunded_at.unwrap_or(ours.created_at);
+        refunded_at + self.facts.shop.key_retention < self.facts.now
     }
 
-    fn too_old_reason(&self, ours: &OurOrder) -> String {
-        let still_ships = self.facts.current.stage == Stage::Refunded && ours.is_active();
-        let advice = if still_ships {
-            " The order is not cancelled here: to stop the delivery, cancel it."
-        } else {
-            ""
-        };
-        format!("An operator may have booked it long ago.{advice}")
-    }
-
+    /// The body of `refunds.create`. Frozen: a retry must have the same fingerprint.
     fn refund_body(&self, ours: &OurOrder, refund: &ShopRefund) -> Value {
-        let items = refund.lines.iter().map(
-            |line| json!({ "lineId": line.line_id, "qty": line.qty.to_string(), "amount": line.amount.to_string() }),
-        );
+        let items: Vec<Value> = refund
+            .lines
+            .iter()
+            .map(|line| {
+                json!({
+                    "lineId": line.line_id,
+                    "qty": line.qty.to_string(),
+                    "amount": line.amount.to_string(),
+                })
+            })
+            .collect();
+
+        // The reason is free text, and could bring erased personal data back.
+        let reason = if ours.erased {
+            None
+        } else {
+            refund.reason.as_ref()
+        };
+
         json!({
             "orderId": ours.order_id,
             "amount": refund.amount.to_string(),
             "currency": self.facts.current.total.map(|(_, currency)| currency.code()),
             "externalRefundId": refund.id,
-            // Erased personal data must not come back.
-            "reason": refund.reason.as_ref().filter(|_| !ours.erased),
-            "items": items.collect::<Value>(),
+            "reason": reason,
+            "items": items,
             "refundedAt": refund.refunded_at.map(db::rfc3339),
         })
     }
 
+    /// An issue about one refund. If the refund is readable, the issue stores its amount and
+    /// whether it came before the payment. The ledger needs both if an operator books the refund by
+    /// hand.
     fn refund_issue(
         &self,
         code: IssueCode,
@@ -335,27 +431,27 @@ impl<'a> Plan<'a> {
         refund: Option<&ShopRefund>,
     ) -> Issue {
         let current = &self.facts.current;
-        let mut issue = Issue::new(code).subject(&self.subject(id));
-        let Some((refund, (_, currency))) = refund.zip(current.total) else {
+        let mut issue = Issue::new(code).subject(&self.refund_subject(id));
+
+        let (Some(refund), Some((_, currency))) = (refund, current.total) else {
             return issue;
         };
-        issue.params.before_payment = ours.ledger.paid().is_zero()
-            && current
-                .payment
-                .as_ref()
-                .is_none_or(|payment| self.is_before(ours, refund, payment));
+
+        let precedes_shop_payment = match &current.payment {
+            Some(payment) => self.is_refund_before_payment(ours, refund, payment),
+            None => true,
+        };
+        issue.params.before_payment = ours.ledger.paid().is_zero() && precedes_shop_payment;
+
         issue.amount(refund.amount, currency)
     }
 
-    fn subject(&self, refund_id: &str) -> String {
+    /// The subject of the issues about one refund of this order.
+    fn refund_subject(&self, refund_id: &str) -> String {
         refund_subject(
             &self.facts.shop.channel,
             &self.facts.event.external_order_id,
             refund_id,
         )
     }
-}
-
-fn is_sent(ours: &OurOrder, id: &str) -> bool {
-    ours.refunds.iter().any(|(sent, _)| sent == id)
 }

@@ -44,7 +44,7 @@ fn refund(id: &str, amount: u32) -> ShopRefund {
     }
 }
 
-fn in_sync() -> Facts {
+fn in_sync() -> InboxFacts {
     let previous = Snapshot {
         stage: Stage::Purchased,
         status: "processing".to_owned(),
@@ -71,7 +71,7 @@ fn in_sync() -> Facts {
         has_only_old_refunds: false,
     };
     let key_retention = Duration::from_hours(1_000);
-    Facts {
+    InboxFacts {
         shop: ShopFacts {
             channel: "shop".to_owned(),
             first_day: Some(at(0).date()),
@@ -91,61 +91,61 @@ fn in_sync() -> Facts {
         received_at: at(5),
         ours: Some(ours),
         now: at(5),
-        ..Facts::default()
+        ..InboxFacts::default()
     }
 }
 
 /// The vocabulary of the rows.
-impl Facts {
-    fn with(mut self, change: impl FnOnce(&mut Facts)) -> Facts {
+impl InboxFacts {
+    fn with(mut self, change: impl FnOnce(&mut InboxFacts)) -> InboxFacts {
         change(&mut self);
         self
     }
 
-    fn here(self, change: impl FnOnce(&mut OurOrder)) -> Facts {
+    fn here(self, change: impl FnOnce(&mut OurOrder)) -> InboxFacts {
         self.with(|facts| change(facts.ours.as_mut().unwrap()))
     }
 
-    fn not_imported(self) -> Facts {
-        Facts {
+    fn not_imported(self) -> InboxFacts {
+        InboxFacts {
             ours: None,
             previous: None,
             ..self
         }
     }
 
-    fn api(self) -> Facts {
+    fn api(self) -> InboxFacts {
         self.with(|facts| facts.shop.has_api = true)
     }
 
-    fn kind(self, kind: EventKind) -> Facts {
+    fn kind(self, kind: EventKind) -> InboxFacts {
         self.with(|facts| facts.event.kind = kind)
     }
 
-    fn stage(self, stage: Stage) -> Facts {
+    fn stage(self, stage: Stage) -> InboxFacts {
         self.with(|facts| facts.current.stage = stage)
     }
 
-    fn deleted(self) -> Facts {
+    fn deleted(self) -> InboxFacts {
         self.with(|facts| facts.current.deleted = true)
     }
 
-    fn began(self, hours: i64) -> Facts {
+    fn began(self, hours: i64) -> InboxFacts {
         self.with(|facts| facts.current.created_at = Some(at(hours)))
     }
 
-    fn total(self, total: u32) -> Facts {
+    fn total(self, total: u32) -> InboxFacts {
         self.with(|facts| {
             (facts.current.order, facts.current.total) =
                 (Ok(order(total)), Some((total.into(), euro())))
         })
     }
 
-    fn unreadable(self) -> Facts {
+    fn unreadable(self) -> InboxFacts {
         self.with(|facts| facts.current.order = Err("no lines".to_owned()))
     }
 
-    fn paid(self, deferred: bool) -> Facts {
+    fn paid(self, deferred: bool) -> InboxFacts {
         let payment = ShopPayment {
             paid_at: at(3),
             method: "card".to_owned(),
@@ -155,7 +155,7 @@ impl Facts {
         self.with(|facts| facts.current.payment = Some(payment))
     }
 
-    fn refund(mut self, id: &str, amount: u32) -> Facts {
+    fn refund(mut self, id: &str, amount: u32) -> InboxFacts {
         self.current.refund_ids.push(id.to_owned());
         self.current
             .refunds
@@ -165,12 +165,12 @@ impl Facts {
         self
     }
 
-    fn fully_refunded(self) -> Facts {
+    fn fully_refunded(self) -> InboxFacts {
         self.stage(Stage::Refunded).refund("9", 20)
     }
 
     /// The shop's API returns refund 9 of 5 EUR, made at this hour.
-    fn fetched(self, hours: i64) -> Facts {
+    fn fetched(self, hours: i64) -> InboxFacts {
         let fetched = ShopRefund {
             refunded_at: Some(at(hours)),
             ..refund("9", 5)
@@ -179,26 +179,26 @@ impl Facts {
             .with(|facts| facts.results.refunds = Some(Ok(vec![fetched])))
     }
 
-    fn fetch_failed(self) -> Facts {
+    fn fetch_failed(self) -> InboxFacts {
         self.api()
             .with(|facts| facts.results.refunds = Some(Err("503".to_owned())))
     }
 
     /// The snapshot so far was applied before; what follows is new.
-    fn then(self) -> Facts {
-        Facts {
+    fn then(self) -> InboxFacts {
+        InboxFacts {
             previous: Some(self.current.clone()),
             ..self
         }
     }
 
     /// The snapshot so far arrives after the one of [`in_sync`], and is older.
-    fn stale(self) -> Facts {
+    fn stale(self) -> InboxFacts {
         let kind = EventKind::Stale(Box::new(Snapshot {
             modified_at: Some(at(2)),
             ..self.current.clone()
         }));
-        Facts {
+        InboxFacts {
             current: in_sync().current,
             ..self
         }
@@ -206,8 +206,8 @@ impl Facts {
         .kind(kind)
     }
 
-    fn queued(self, stage: Stage) -> Facts {
-        Facts {
+    fn queued(self, stage: Stage) -> InboxFacts {
+        InboxFacts {
             queued: Some(Snapshot {
                 stage,
                 ..self.current.clone()
@@ -217,7 +217,7 @@ impl Facts {
     }
 
     /// Changes what is stored of our order's ledger.
-    fn stored(self, change: impl FnOnce(&mut StoredLedger)) -> Facts {
+    fn stored(self, change: impl FnOnce(&mut StoredLedger)) -> InboxFacts {
         self.here(|ours| {
             let mut stored = ours.ledger.clone().into_stored();
             change(&mut stored);
@@ -225,12 +225,12 @@ impl Facts {
         })
     }
 
-    fn state(self, state: OrderState) -> Facts {
+    fn state(self, state: OrderState) -> InboxFacts {
         self.stored(|ledger| ledger.state = state)
     }
 
     /// Our order has a refund for half of its goods.
-    fn credited(self) -> Facts {
+    fn credited(self) -> InboxFacts {
         let body = json!({"orderId": "ord_1", "amount": "10", "currency": "EUR", "items": [{"lineId": "1", "qty": "0.5"}]});
         let refund =
             Body::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
@@ -242,35 +242,35 @@ impl Facts {
         })
     }
 
-    fn shipped(self, hours: i64) -> Facts {
+    fn shipped(self, hours: i64) -> InboxFacts {
         self.stored(|ledger| ledger.fulfilment = Fulfilment::Shipped)
             .here(|ours| ours.shipped_at = Some(at(hours)))
     }
 
-    fn issue(mut self, issue: Issue, state: State) -> Facts {
+    fn issue(mut self, issue: Issue, state: State) -> InboxFacts {
         self.issues.push((issue, state));
         self
     }
 
-    fn open(self, code: IssueCode) -> Facts {
+    fn open(self, code: IssueCode) -> InboxFacts {
         self.issue(Issue::new(code), State::Open)
     }
 
-    fn closed(self, code: IssueCode) -> Facts {
+    fn closed(self, code: IssueCode) -> InboxFacts {
         self.issue(Issue::new(code), State::Closed)
     }
 
-    fn refund_issue(self, code: IssueCode, state: State) -> Facts {
+    fn refund_issue(self, code: IssueCode, state: State) -> InboxFacts {
         self.issue(
             Issue::new(code).subject(&refund_subject("shop", "7", "9")),
             state,
         )
     }
 
-    fn submitted(mut self, step: Step, code: Option<Code>) -> Facts {
+    fn submitted(mut self, step: InboxCommand, code: Option<Code>) -> InboxFacts {
         self.results.commands.push((
             step,
-            code.map(|code| Rejection {
+            code.map(|code| CommandRejection {
                 code: Some(code),
                 detail: "no".to_owned(),
             }),
@@ -281,7 +281,7 @@ impl Facts {
 
 /// Checks each row. Issues that an operator has closed are left out, because they stay closed. A
 /// lookup ends the list, because the plan is made again after it.
-fn check(rows: Vec<(&str, Facts, &str)>) {
+fn check(rows: Vec<(&str, InboxFacts, &str)>) {
     for (case, facts, expected) in rows {
         let is_closed = |issue: &Issue| {
             facts.issues.iter().any(|(old, state)| {
@@ -291,16 +291,16 @@ fn check(rows: Vec<(&str, Facts, &str)>) {
         let mut actions = Vec::new();
         for action in plan(&facts) {
             match action {
-                Action::Submit(Step::Pay, body) => {
+                InboxAction::Submit(InboxCommand::Pay, body) => {
                     let body: Value = serde_json::from_str(&body).unwrap();
                     actions.push(format!(
                         "paid({})",
                         exact(body["amount"].as_str().unwrap()).unwrap().normalize()
                     ));
                 }
-                Action::Submit(step, _) => actions.push(step.to_string()),
-                Action::Raise(issue) if is_closed(&issue) => {}
-                Action::Raise(issue) => actions.push(format!("!{}", issue.code)),
+                InboxAction::Submit(step, _) => actions.push(step.to_string()),
+                InboxAction::Raise(issue) if is_closed(&issue) => {}
+                InboxAction::Raise(issue) => actions.push(format!("!{}", issue.code)),
                 lookup => {
                     actions.push(format!("{lookup:?}"));
                     break;
@@ -330,7 +330,7 @@ fn import() {
         ("a deleted draft", new().stage(Stage::Open).deleted(), ""),
         ("unreadable", new().unreadable(), "!order_unreadable"),
         ("readable again", new().unreadable().then().total(20).open(C::OrderUnreadable), "create"),
-        ("rejected", new().submitted(Step::Create, Some(Code::Forbidden)), "!import_rejected"),
+        ("rejected", new().submitted(InboxCommand::Create, Some(Code::Forbidden)), "!import_rejected"),
         ("rejected, and entered by hand", new().then().closed(C::ImportRejected), ""),
         ("entered by hand, then changed", new().stage(Stage::Unknown).then().stage(Stage::Purchased).closed(C::UnknownStatus), "!import_unconfirmed"),
         ("entered by hand, and its snapshot forgotten", new().closed(C::UnknownStatus), "!import_unconfirmed"),
@@ -378,7 +378,7 @@ fn a_purchase_and_a_cancellation_in_the_same_second() {
         ("the purchase arrives last", late_purchase(), "!stale_snapshot"),
         ("the cancellation arrives last", late_cancellation, "!stale_snapshot"),
         ("with an API", late_purchase().api(), "Refetch"),
-        ("a repeat does not settle it", repeated(), "!stale_snapshot"),
+        ("a repeat does not decide it", repeated(), "!stale_snapshot"),
         ("a fetched snapshot does", repeated().kind(EventKind::Fetched), "create"),
         ("so does a newer one", repeated().with(|facts| facts.current.modified_at = Some(at(6))), "create"),
         ("so does an operator", repeated().kind(EventKind::Confirmed), "create"),
@@ -416,7 +416,7 @@ fn changes() {
     let edited = || in_sync().total(25);
     let exported = || edited().state(OrderState::Confirmed);
     let corrected = |hours| in_sync().stored(|ledger| ledger.order = order(30)).here(|ours| ours.corrected_at = Some(at(hours)));
-    let rejected = edited().submitted(Step::Replace(1), Some(Code::OrderNotReplaceable));
+    let rejected = edited().submitted(InboxCommand::Replace(1), Some(Code::OrderNotReplaceable));
     check(vec![
         ("no change", in_sync(), ""),
         ("an edit", edited(), "change-1"),
@@ -425,7 +425,7 @@ fn changes() {
         ("an edit that is rejected", rejected, "!order_changed"),
         ("and is retried", edited().then().open(C::OrderChanged), "change-1"),
         ("an edit after the export", exported(), "amend-1"),
-        ("that is rejected", exported().submitted(Step::Amend(1), Some(Code::CurrencyMismatch)), "!order_changed"),
+        ("that is rejected", exported().submitted(InboxCommand::Amend(1), Some(Code::CurrencyMismatch)), "!order_changed"),
         ("made by hand", exported().then().closed(C::OrderChanged), ""),
         ("and edited again", exported().then().total(27).closed(C::OrderChanged), "amend-1"),
         ("and reverted", exported().then().total(20).closed(C::OrderChanged), "!change_reverted"),
@@ -447,7 +447,7 @@ fn corrected_addresses() {
         Some(model::order::Address::parse(&crate::json::parse(body.as_bytes()).unwrap()).unwrap())
     };
     // The shop had Bon, which was corrected to Bonn here.
-    let corrected = |facts: Facts, company, city| {
+    let corrected = |facts: InboxFacts, company, city| {
         let facts = facts.stored(|ledger| ledger.order.shipping_address = address("A", "Bonn")).here(|ours| ours.has_corrected_address = true);
         facts.with(|facts| {
             facts.previous.as_mut().unwrap().order.as_mut().unwrap().shipping_address = address("A", "Bon");
@@ -471,14 +471,14 @@ fn corrected_addresses() {
 #[rustfmt::skip]
 fn cancellation_and_deletion() {
     let cancelled = || in_sync().stage(Stage::Cancelled);
-    let incomplete = |facts: Facts| facts.with(|facts| facts.current.incomplete = true);
+    let incomplete = |facts: InboxFacts| facts.with(|facts| facts.current.incomplete = true);
     let gift_card = in_sync().fully_refunded().stored(|ledger| ledger.order.items[0].kind = model::order::LineKind::GiftCard);
     check(vec![
         ("cancelled", cancelled(), "cancel"),
         ("paid, refunded and cancelled at once", cancelled().paid(false).refund("9", 5), "paid(20) cancel refund-9"),
         ("a cancellation that is already taken back", cancelled().queued(Stage::Purchased), ""),
         ("the ERP is being asked", cancelled().state(CANCELLING), ""),
-        ("the ERP has said no", cancelled().submitted(Step::Cancel(None), None), "!cancel_rejected"),
+        ("the ERP has said no", cancelled().submitted(InboxCommand::Cancel(None), None), "!cancel_rejected"),
         ("and an operator has dealt with it", cancelled().closed(C::CancelRejected), ""),
         ("then a custom status", in_sync().stage(Stage::Unknown).state(CANCELLED).open(C::OrderReopened), "!order_reopened"),
         ("cancelled only here", in_sync().state(CANCELLED), ""),
@@ -508,20 +508,20 @@ fn reopening() {
     let reopened = || again().state(OrderState::Cancelled(CancelledBy::Shop));
     let same_second = || reopened().stage(Stage::Cancelled).then().stage(Stage::Purchased);
     let in_doubt = || reopened().then().issue(Issue::new(C::ReopenWaiting).subject("same-second"), State::Open);
-    let second_life = |facts: Facts| facts.here(|ours| ours.reopened_version = Some(4));
-    let forgotten = |facts: Facts| facts.with(|facts| facts.previous = None);
+    let second_life = |facts: InboxFacts| facts.here(|ours| ours.reopened_version = Some(4));
+    let forgotten = |facts: InboxFacts| facts.with(|facts| facts.previous = None);
     check(vec![
         ("long after its snapshot has expired", forgotten(reopened()), "reopen"),
         ("the shop may not know of our cancellation", forgotten(again()), "!order_reopened"),
         ("the second time", second_life(reopened()), "reopen-4"),
         ("the second cancellation", second_life(in_sync().stage(Stage::Cancelled)), "cancel-4"),
         ("its next cancellation is queued", reopened().queued(Stage::Cancelled), ""),
-        ("rejected", reopened().submitted(Step::Reopen(None), Some(Code::OrderClosed)), "!order_reopened"),
+        ("rejected", reopened().submitted(InboxCommand::Reopen(None), Some(Code::OrderClosed)), "!order_reopened"),
         ("refunded in part", reopened().credited(), "reopen"),
         ("left to an operator", reopened().closed(C::OrderReopened), ""),
         ("in the second of its cancellation", same_second(), "!reopen_waiting"),
         ("with an API", same_second().api(), "Refetch"),
-        ("a recheck does not settle that", in_doubt().kind(EventKind::Recheck), "!reopen_waiting"),
+        ("a recheck does not decide that", in_doubt().kind(EventKind::Recheck), "!reopen_waiting"),
         ("a fetched snapshot does", in_doubt().kind(EventKind::Fetched), "reopen"),
         ("edited while it was cancelled", second_life(in_sync().total(25).stage(Stage::Cancelled).then().stage(Stage::Purchased)), "change-1"),
     ]);
@@ -538,7 +538,7 @@ fn goods() {
         ("a new SKU before the export", renamed(), "change-1"),
         ("a new SKU after it", renamed().state(OrderState::Confirmed), ""),
         ("paid after shipping", shipped().paid(true), "paid(20) fulfil-1"),
-        ("only once", shipped().paid(true).stored(|ledger| ledger.paid = 20.into()).submitted(Step::Fulfil(0), None), ""),
+        ("only once", shipped().paid(true).stored(|ledger| ledger.paid = 20.into()).submitted(InboxCommand::Fulfil(0), None), ""),
         ("refunded before shipping", refunded_early(), ""),
         ("and the ERP keeps the goods on the delivery", on_the_delivery(), "!refunded_goods_open"),
         ("and has shipped them since", in_sync().shipped(6).open(C::RefundedGoodsOpen), "!refunded_goods_open"),
@@ -567,11 +567,11 @@ fn payments() {
         ("while it is being cancelled", paid().state(CANCELLING), "paid(20)"),
         ("after it was cancelled", paid().state(CANCELLED), "paid(20)"),
         ("unless it was left to an operator", paid().then().state(CANCELLED).open(C::PaymentNotSent), "!payment_not_sent"),
-        ("too much", paid().submitted(Step::Pay, Some(Code::Overpayment)), "!payment_mismatch"),
+        ("too much", paid().submitted(InboxCommand::Pay, Some(Code::Overpayment)), "!payment_mismatch"),
         ("the order was replaced to fit", replaced(State::Open), "paid(25)"),
         ("but an operator was first", replaced(State::Closed), ""),
         ("a smaller total changes nothing", paid().issue(of(C::PaymentMismatch, 25), State::Open), "!payment_mismatch"),
-        ("rejected otherwise", paid().submitted(Step::Pay, Some(Code::Forbidden)), "!payment_not_sent"),
+        ("rejected otherwise", paid().submitted(InboxCommand::Pay, Some(Code::Forbidden)), "!payment_not_sent"),
         ("booked by hand", paid().closed(C::PaymentNotSent), ""),
     ]);
 }
@@ -580,8 +580,8 @@ fn payments() {
 #[rustfmt::skip]
 fn refunds() {
     let refunded = || in_sync().refund("9", 5);
-    let sent = |facts: Facts| facts.here(|ours| ours.refunds.push(("9".to_owned(), true)));
-    let waiting = |facts: Facts| facts.refund_issue(C::RefundAwaitingDetails, State::Open);
+    let sent = |facts: InboxFacts| facts.here(|ours| ours.refunds.push(("9".to_owned(), true)));
+    let waiting = |facts: InboxFacts| facts.refund_issue(C::RefundAwaitingDetails, State::Open);
     let unreadable = || refunded().with(|facts| facts.current.refunds = None);
     let many = (0..21).fold(in_sync(), |facts, id| facts.refund(&id.to_string(), 1));
     check(vec![
@@ -595,7 +595,7 @@ fn refunds() {
         ("the shop responds again", waiting(refunded().fetched(4)), "refund-9"),
         ("it goes on in the trash", waiting(in_sync().deleted().fetched(4)), "!order_deleted refund-9"),
         ("booked by hand while it waited", refunded().fetched(4).refund_issue(C::RefundAwaitingDetails, State::Closed), ""),
-        ("rejected", refunded().submitted(Step::Refund("9".to_owned()), Some(Code::RefundTooHigh)), "!refund_not_sent"),
+        ("rejected", refunded().submitted(InboxCommand::Refund("9".to_owned()), Some(Code::RefundTooHigh)), "!refund_not_sent"),
         ("that stays with the operator", refunded().refund_issue(C::RefundNotSent, State::Open), "!refund_not_sent"),
         ("until the shop deletes it", in_sync().refund_issue(C::RefundNotSent, State::Open), ""),
         ("older than the key retention", refunded().with(|facts| facts.now = at(2_000)), "!refund_not_sent"),
@@ -614,7 +614,7 @@ fn refunds() {
 #[rustfmt::skip]
 fn events_without_a_snapshot() {
     let recheck = || in_sync().then().kind(EventKind::Recheck);
-    let expired = Facts { current: Snapshot::default(), previous: None, ..recheck() };
+    let expired = InboxFacts { current: Snapshot::default(), previous: None, ..recheck() };
     check(vec![
         ("an unreadable payload", recheck().kind(EventKind::Unreadable("no".to_owned())), "!event_unreadable"),
         ("a recheck does not end that", recheck().open(C::EventUnreadable), "!event_unreadable"),
@@ -644,8 +644,8 @@ fn command_bodies_are_frozen() {
         .api()
         .with(|facts| facts.results.refunds = Some(Ok(vec![fetched])));
     let actions = [plan(&refunded), plan(&in_sync().stage(Stage::Cancelled))].concat();
-    let body = |action: &Action| match action {
-        Action::Submit(_, body) => serde_json::from_str(body).unwrap(),
+    let body = |action: &InboxAction| match action {
+        InboxAction::Submit(_, body) => serde_json::from_str(body).unwrap(),
         _ => Value::Null,
     };
     let expected = json!([
