@@ -13,7 +13,7 @@ use super::http::reader::{Reader, json_response, to_json};
 use crate::db;
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
-use crate::order::history::{self, Event, EventData};
+use crate::order::history::{self, EventData, HistoryEvent};
 use crate::problem::{Code, Links};
 use crate::store::audit_log::Decision;
 use crate::store::connection::outcome::Outcome;
@@ -237,8 +237,8 @@ const MAIL_STATUS: SchemaFn = || one_of(mail::Status::TEXTS, "The current status
 const AMOUNT: SchemaFn = || schemas::decimal_text("The amount paid.");
 const REFUNDED: SchemaFn = || schemas::decimal_text("The amount refunded.");
 
-impl From<Event> for EventView {
-    fn from(event: Event) -> EventView {
+impl From<HistoryEvent> for EventView {
+    fn from(event: HistoryEvent) -> EventView {
         let view = EventView {
             at: db::rfc3339(event.at),
             operation_id: event.operation_id,

@@ -5,7 +5,7 @@ use std::io::{Write, stdout};
 use clap::Args;
 use order_service::config::Config;
 use order_service::id::{OrderId, TenantId};
-use order_service::order::erase::{self, Target};
+use order_service::order::erase::{self, EraseTarget};
 
 use super::{CliError, open_existing};
 
@@ -35,8 +35,8 @@ struct Selection {
 /// Erases the orders and prints their number.
 pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
     let target = match (&args.selection.order, &args.selection.customer) {
-        (Some(order_id), _) => Target::Order(order_id),
-        (None, customer) => Target::Customer(customer.as_deref().unwrap_or_default()),
+        (Some(order_id), _) => EraseTarget::Order(order_id),
+        (None, customer) => EraseTarget::Customer(customer.as_deref().unwrap_or_default()),
     };
     let orders = erase::erase(
         &mut open_existing(config)?,

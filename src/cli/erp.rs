@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
-use order_service::connectors::settlement::{self, Bookkeeping};
+use order_service::connectors::bookkeeping::{self, Bookkeeping};
 use order_service::db::rfc3339;
 use order_service::id::TenantId;
 use order_service::store::connection::{Destination, find};
@@ -51,7 +51,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
             let previous = find(&mut db, &tenant, Destination::Erp)?
                 .map(|previous| previous.options)
                 .unwrap_or_default();
-            wanted.options = settlement::with_start(wanted.options, &previous, db.now()?);
+            wanted.options = bookkeeping::with_start(wanted.options, &previous, db.now()?);
             connection::set(config, &mut db, &wanted)?;
             print_bookkeeping(
                 Bookkeeping::read(&previous),

@@ -5,7 +5,7 @@ use askama::Template;
 use super::badge::{self, Badge, Tone};
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
-use crate::order::verdicts::{self, Checking, Counts};
+use crate::order::verdicts::{self, Checking, VerdictCounts};
 use crate::store::order::debts::{self, Debts};
 use crate::store::order_check::Verdict;
 
@@ -14,7 +14,7 @@ use crate::store::order_check::Verdict;
 #[template(path = "books.html")]
 pub struct Books {
     checking: Checking,
-    counts: Counts,
+    counts: VerdictCounts,
     debts: Vec<Debts>,
     needs_reindex: bool,
 }
@@ -33,7 +33,7 @@ impl Books {
     }
 
     fn answer(&self) -> Badge {
-        let Counts {
+        let VerdictCounts {
             agrees,
             differs,
             accepted,

@@ -114,7 +114,7 @@ pub fn subject(kind: Kind) -> &'static str {
         Kind::Erp(MessageType::OrderReopened) => "the reopening",
         Kind::Erp(MessageType::OrderAmended) => "the change",
         Kind::Erp(MessageType::RefundWithdrawn) => "the withdrawal of a refund",
-        Kind::Erp(MessageType::OrderSettled) => "the bookkeeping",
+        Kind::Erp(MessageType::BookkeepingDue) => "the bookkeeping",
         Kind::Fulfilled => "the completion",
         Kind::Mail => "the mail",
         Kind::Shipped => "the shipment",

@@ -23,7 +23,7 @@ use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::issues::{self, IssueCode, ShopIssues, dead_letters};
 use crate::money::Currency;
-use crate::order::history::{self, Event, EventData};
+use crate::order::history::{self, EventData, HistoryEvent};
 use crate::order::ledger;
 use crate::problem::Problem;
 use crate::store::connection::{self, Connection, Destination};
@@ -100,7 +100,7 @@ impl Delay {
 }
 
 impl Transaction {
-    fn of(event: &Event, ledger: &Ledger) -> Option<Transaction> {
+    fn of(event: &HistoryEvent, ledger: &Ledger) -> Option<Transaction> {
         let (kind, details, amount) = match &event.data {
             EventData::Payment { payment, .. } => (
                 "Payment",
@@ -237,7 +237,7 @@ fn take_waiting_money(
     messages > 0 || payment.is_some()
 }
 
-fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[Event]) -> Headline {
+fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[HistoryEvent]) -> Headline {
     let arrival = timeline::arrival(events).map(DisplayTime);
     let named = entry
         .erp_reference

@@ -3,7 +3,7 @@
 use super::display::{DisplayTime, command, decision, outcome, span, subject};
 use crate::db;
 use crate::money::Currency;
-use crate::order::history::{Event, EventData};
+use crate::order::history::{EventData, HistoryEvent};
 use crate::outbox::Kind;
 use crate::problem::Code;
 use crate::store::connection::outcome::Outcome;
@@ -34,7 +34,7 @@ const LATER: &[Code] = &[
 ];
 
 /// When the order reached the ERP, if that is still in the history.
-pub fn arrival(events: &[Event]) -> Option<db::Timestamp> {
+pub fn arrival(events: &[HistoryEvent]) -> Option<db::Timestamp> {
     events.iter().rev().find_map(|event| match &event.data {
         EventData::Attempt {
             kind,
@@ -48,11 +48,11 @@ pub fn arrival(events: &[Event]) -> Option<db::Timestamp> {
 }
 
 /// Formats the events, oldest first.
-pub fn lines(events: Vec<Event>) -> Vec<Line> {
+pub fn lines(events: Vec<HistoryEvent>) -> Vec<Line> {
     events.into_iter().map(line).collect()
 }
 
-fn line(event: Event) -> Line {
+fn line(event: HistoryEvent) -> Line {
     let plain = Line {
         at: DisplayTime(event.at),
         title: String::new(),

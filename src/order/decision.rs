@@ -1,5 +1,6 @@
-//! What follows from an event of an order: the next ledger, a message to the ERP, and issues. No
-//! I/O and no clock, so the simulation runs the same code as the service.
+//! What follows from an event of an order: the next ledger, a message to the ERP, and issues.
+//!
+//! This module has no I/O and no clock, so the simulation runs the same code as the service.
 
 use model::ledger::{
     CancelledBy, Fulfilment, Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry,
@@ -9,144 +10,208 @@ use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
 use crate::connectors::{Capabilities, MessageType};
-use crate::issues::{Issue, IssueCode, IssueList, State};
+use crate::issues::{Issue, IssueCode, IssueList, IssueState};
 use crate::money::{Currency, exact};
 
-/// The subject of [`IssueCode::CancelRejected`] if the cancellation was not the shop's.
+/// The subject of [`IssueCode::CancelRejected`] if an operator, and not the shop, has cancelled.
 const BY_OPERATOR: &str = "operator";
 
-/// The subject of [`IssueCode::PaidNotRefunded`] if its amount may have been returned twice.
+/// The subject of [`IssueCode::PaidNotRefunded`] while an operator has to confirm that the customer
+/// has not got the amount back twice. See [`check_repayment`].
 const UNCONFIRMED: &str = "unconfirmed";
 
-/// The result of an event.
+/// What an event of an order leads to.
 #[derive(Clone, Debug)]
-pub struct Decision {
-    /// The ledger after it.
+pub struct OrderDecision {
+    /// The ledger after the event.
     pub ledger: Ledger,
-    /// The message that tells the ERP, if it has or gets the order.
+    /// The message that tells the ERP of the event, if the ERP needs one.
     pub message: Option<MessageType>,
-    /// Whether that message ends the wait of the goods.
+    /// Whether that message lets goods ship that were held back.
     pub releases_hold: bool,
-    /// What an operator has to do instead, because this kind of ERP cannot.
+    /// The issue that asks an operator to make a change which this kind of ERP cannot be sent.
     pub by_hand: Option<Issue>,
 }
 
-/// Applies an event to a ledger.
+/// Applies an event to a ledger, and decides how the ERP learns of the event.
 pub fn decide(
     before: &Ledger,
     event: &LedgerEvent,
     erp: Capabilities,
-) -> Result<Decision, LedgerRejection> {
-    let ledger = before.apply(event)?;
-    let moves_stop = erp.amends && before.stop() != ledger.stop();
-    let message = match event {
+) -> Result<OrderDecision, LedgerRejection> {
+    let after = before.apply(event)?;
+
+    Ok(OrderDecision {
+        message: message_to_erp(before, &after, event, erp),
+        releases_hold: releases_hold(before, &after, erp),
+        by_hand: change_by_hand(before, &after, event, erp),
+        ledger: after,
+    })
+}
+
+/// The message that tells the ERP of an event. `None` if the ERP does not need to know, or does not
+/// support that type of message.
+fn message_to_erp(
+    before: &Ledger,
+    after: &Ledger,
+    event: &LedgerEvent,
+    erp: Capabilities,
+) -> Option<MessageType> {
+    match event {
+        // The ERP has no sale for the order yet, so the whole order is exported.
         LedgerEvent::Replaced(_)
         | LedgerEvent::State(StateEvent::Reopened { is_exported: false }) => {
             Some(MessageType::OrderCreated)
         }
-        // Only an ERP that amends has stopped the goods when it declined a cancellation.
-        LedgerEvent::State(StateEvent::Reopened { .. }) => {
-            (before.state().is_cancelled() || erp.amends).then_some(MessageType::OrderReopened)
+
+        // The order was either cancelled, or the ERP had declined its cancellation. In the second
+        // case, only an ERP that amends has stopped the goods, and has something to undo.
+        LedgerEvent::State(StateEvent::Reopened { is_exported: true }) => {
+            let erp_has_stopped_goods = before.state().is_cancelled() || erp.amends;
+            erp_has_stopped_goods.then_some(MessageType::OrderReopened)
         }
-        LedgerEvent::State(StateEvent::CancelRequested(_)) => Some(MessageType::OrderCancelled),
-        LedgerEvent::Amended(_) => erp.amends.then_some(MessageType::OrderAmended),
+
+        // These events change no line. They matter to the ERP only if they change whether, or why,
+        // the order may not ship. An amendment tells the ERP that, unless it rejected the order.
         LedgerEvent::Held(_)
         | LedgerEvent::UnderpaymentAccepted
-        | LedgerEvent::State(StateEvent::CancelAbandoned) => (moves_stop
-            && ledger.state() != OrderState::Rejected)
-            .then_some(MessageType::OrderAmended),
+        | LedgerEvent::State(StateEvent::CancelAbandoned) => {
+            let stop_has_changed = before.stop() != after.stop();
+            let is_rejected = after.state() == OrderState::Rejected;
+            let needs_amendment = erp.amends && stop_has_changed && !is_rejected;
+            needs_amendment.then_some(MessageType::OrderAmended)
+        }
+
+        LedgerEvent::State(StateEvent::CancelRequested(_)) => Some(MessageType::OrderCancelled),
+        LedgerEvent::Amended(_) => erp.amends.then_some(MessageType::OrderAmended),
         LedgerEvent::Paid(..) => Some(MessageType::PaymentReceived),
         LedgerEvent::Refunded(..) => Some(MessageType::RefundCreated),
         LedgerEvent::RefundDeleted(_) => erp
             .withdraws_refunds
             .then_some(MessageType::RefundWithdrawn),
+
+        // Shipments and returns come from the ERP, and the other changes of state need no message.
         LedgerEvent::State(_)
         | LedgerEvent::Shipped(_)
         | LedgerEvent::Fulfilled
         | LedgerEvent::Returned(_) => None,
-    };
-    let ends_wait =
-        before.awaits_payment() && !ledger.awaits_payment() && !ledger.state().is_cancelled();
-    Ok(Decision {
-        message,
-        releases_hold: ends_wait || (moves_stop && ledger.stop().is_none()),
-        by_hand: if erp.amends {
-            None
-        } else {
-            change_by_hand(before, &ledger, event)
-        },
-        ledger,
-    })
+    }
 }
 
-/// The part of an event that an ERP misses if it cannot change a sale or a credit note.
-fn change_by_hand(before: &Ledger, after: &Ledger, event: &LedgerEvent) -> Option<Issue> {
+/// Whether the step from `before` to `after` lets the ERP ship goods that it has held back.
+fn releases_hold(before: &Ledger, after: &Ledger, erp: Capabilities) -> bool {
+    // Every kind of ERP holds an order back that waits for its first payment.
+    let wait_has_ended = before.awaits_payment() && !after.awaits_payment();
+    if wait_has_ended && !after.state().is_cancelled() {
+        return true;
+    }
+
+    // Only an ERP that amends holds goods back for any other reason.
+    let stop_has_ended = before.stop().is_some() && after.stop().is_none();
+    erp.amends && stop_has_ended
+}
+
+/// The issue that lists what an operator has to change in the ERP after an event, because this kind
+/// of ERP accepts no amendments. `None` if the ERP does accept them, or if nothing has to change.
+fn change_by_hand(
+    before: &Ledger,
+    after: &Ledger,
+    event: &LedgerEvent,
+    erp: Capabilities,
+) -> Option<Issue> {
+    if erp.amends {
+        return None;
+    }
+
     let mut changes = Vec::new();
+
+    // A new SKU needs no change, because the sale's line already has its product. The next
+    // paragraph covers the hold.
     if matches!(event, LedgerEvent::Amended(_)) {
         changes = diff::between(before.order(), after.order());
         changes.retain(|change| !matches!(change.field, ChangedField::Sku | ChangedField::Hold));
     }
-    if before.awaits_payment()
-        && !after.awaits_payment()
-        && before.state().is_in_erp()
-        && !matches!(event, LedgerEvent::Paid(..))
-    {
-        let method = before
-            .order()
-            .payment
-            .as_ref()
-            .and_then(|payment| payment.method.clone());
-        let old = method.unwrap_or_default();
+
+    // The message of a payment releases the goods. If the wait for the payment ends in another way,
+    // for example by a switch to cash on delivery, no message does.
+    let wait_has_ended = before.awaits_payment() && !after.awaits_payment();
+    let is_payment = matches!(event, LedgerEvent::Paid(..));
+    if wait_has_ended && !is_payment && before.state().is_in_erp() {
+        let payment = before.order().payment.as_ref();
+        let old_method = payment.and_then(|payment| payment.method.clone());
         changes.push(OrderChange {
             field: ChangedField::Hold,
             line: String::new(),
-            old,
+            old: old_method.unwrap_or_default(),
             new: String::new(),
         });
     }
-    let credit_note = |old: &RefundEntry| {
-        let new = after
-            .refund(old.id.as_ref()?)
-            .filter(|new| new.credited() != old.credited())?;
-        let currency = Currency::from_code(&after.order().currency)?;
-        Some(OrderChange {
-            field: ChangedField::CreditNote,
-            line: old.refund.external_refund_id.clone().or(old.id.clone())?,
-            old: currency.format_amount(old.credited()),
-            new: currency.format_amount(new.credited()),
-        })
-    };
-    changes.extend(before.refunds().iter().filter_map(credit_note));
-    let issue =
-        Issue::new(IssueCode::ChangeRejected).detail("This kind of ERP cannot change what it has.");
-    (!changes.is_empty()).then(|| issue.changes(&changes))
+
+    for refund in before.refunds() {
+        changes.extend(credit_note_change(refund, after));
+    }
+
+    if changes.is_empty() {
+        return None;
+    }
+
+    let issue = Issue::new(IssueCode::ChangeRejected)
+        .detail("This kind of ERP cannot change what it has.")
+        .changes(&changes);
+    Some(issue)
 }
 
-/// Raises [`Decision::by_hand`] under a new subject. If it takes back a change that nobody has made
-/// yet, both end.
+/// How the credit note of an earlier refund has to change, if the refund credits another amount in
+/// the ledger `after` an event.
+///
+/// A customer pays 100 and is refunded 30, which gets a credit note of 30. The shop then reduces
+/// the order to 70. The refund is now a repayment, so its credit note has to go from 30 to 0.
+fn credit_note_change(old: &RefundEntry, after: &Ledger) -> Option<OrderChange> {
+    // A refund that was booked by hand has no id, and the service has made no credit note for it.
+    let refund_id = old.id.as_ref()?;
+    let new = after.refund(refund_id)?;
+    if new.credited() == old.credited() {
+        return None;
+    }
+
+    let currency = Currency::from_code(&after.order().currency)?;
+    let refund_name = old.refund.external_refund_id.as_ref().unwrap_or(refund_id);
+    Some(OrderChange {
+        field: ChangedField::CreditNote,
+        line: refund_name.clone(),
+        old: currency.format_amount(old.credited()),
+        new: currency.format_amount(new.credited()),
+    })
+}
+
+/// Raises the issue of [`OrderDecision::by_hand`], unless its changes exactly undo those of an open
+/// issue. In that case the open issue ends instead.
+///
+/// An open issue asks to change a quantity from 2 to 3, and the shop changes it back to 2. The ERP
+/// still has 2, so nothing is left to do.
 pub fn ask_operator(issues: &mut IssueList, issue: Issue) {
-    let undone: Vec<OrderChange> = issue
-        .params
-        .changes
-        .iter()
-        .map(OrderChange::reversed)
-        .collect();
-    let is_undone = |open: &&Issue| open.params.changes == undone;
-    let earlier = issues.open(issue.code).find(is_undone).cloned();
-    match earlier {
-        Some(earlier) => issues.end(|open| *open == earlier),
+    let changes = &issue.params.changes;
+    let opposite_changes: Vec<OrderChange> = changes.iter().map(OrderChange::reversed).collect();
+    let undone_issue = issues
+        .open(issue.code)
+        .find(|open| open.params.changes == opposite_changes)
+        .cloned();
+
+    match undone_issue {
+        Some(undone_issue) => issues.end(|open| *open == undone_issue),
         None => issues.raise(issue),
     }
 }
 
-/// After the ERP has accepted an amendment, its lines and money are the order's, whatever it
-/// rejected of them before.
+/// Ends the issues of earlier rejected amendments, now that the sale has the order's current lines
+/// and total. An issue stays open if it lists any other change, such as a new address.
 pub fn on_amended(issues: &mut IssueList) {
     issues.end(|issue| {
         issue.code == IssueCode::ChangeRejected && issue.params.changes.iter().all(is_of_lines)
     });
 }
 
+/// Whether a change is one of a quantity, a price or the total.
 pub(super) fn is_of_lines(change: &OrderChange) -> bool {
     matches!(
         change.field,
@@ -154,46 +219,69 @@ pub(super) fn is_of_lines(change: &OrderChange) -> bool {
     )
 }
 
-/// An operator who closed the issue of an overpayment may have returned it without recording that.
-/// The shop's next refund would then be a credit, and only the operator knows.
+/// After a refund, asks an operator whether the customer has got an overpayment back twice.
+///
+/// A customer has overpaid 30. An operator closes that issue, perhaps after returning the 30 by
+/// bank transfer without recording it. Later the shop refunds 30, which the ledger counts as the
+/// repayment. If the transfer was made, the refund is really a credit, and only the operator knows.
 pub fn check_repayment(issues: &mut IssueList, event: &LedgerEvent, ledger: &Ledger) {
     const CODE: IssueCode = IssueCode::PaidNotRefunded;
-    let LedgerEvent::Refunded(id, refund) = event else {
+
+    let LedgerEvent::Refunded(refund_id, refund) = event else {
         return;
     };
-    if refund.external_refund_id.is_none() {
-        return issues.end(|issue| issue.code == CODE && issue.subject == UNCONFIRMED);
+
+    // An operator answers the question by recording the money that was returned outside the shop.
+    let is_from_shop = refund.external_refund_id.is_some();
+    if !is_from_shop {
+        issues.end(|issue| issue.code == CODE && issue.subject == UNCONFIRMED);
+        return;
     }
-    let repaid = ledger
-        .refund(id)
-        .map_or(Decimal::ZERO, |entry| entry.split.repaid);
-    if !repaid.is_zero()
-        && issues
-            .0
-            .iter()
-            .any(|(issue, state)| issue.code == CODE && *state == State::Closed)
-    {
-        let detail = "This was closed, and a new refund in the shop now counts as returning it. If so, choose Done. \
-            If it had been returned in another way, record that on the order's page, and check the delivery.";
-        issues.raise(
-            about_money(CODE, repaid, ledger)
-                .subject(UNCONFIRMED)
-                .detail(detail),
+
+    let repaid = match ledger.refund(refund_id) {
+        Some(entry) => entry.split.repaid,
+        None => Decimal::ZERO,
+    };
+    if repaid.is_zero() {
+        return;
+    }
+
+    let overpayment_was_closed = closed_issues(issues, CODE).next().is_some();
+    if !overpayment_was_closed {
+        return;
+    }
+
+    let question = issue_about_amount(CODE, repaid, ledger)
+        .subject(UNCONFIRMED)
+        .detail(
+            "This was closed, and a new refund in the shop now counts as returning it. If so, \
+             choose Done. If it had been returned in another way, record that on the order's \
+             page, and check the delivery.",
         );
-    }
+    issues.raise(question);
 }
 
-/// The event that an operator has chosen by closing an issue that stops the goods.
+/// The event that an operator causes by closing this issue. Two issues keep an order from shipping,
+/// and closing either lets it ship. Closing any other issue causes no event.
 #[must_use]
 pub fn chosen_by_closing(issue: &Issue, ledger: &Ledger) -> Option<LedgerEvent> {
-    if cancel_declined(ledger).is_some_and(|declined| declined.is(issue)) {
+    let is_declined_cancellation =
+        cancel_declined(ledger).is_some_and(|declined| declined.is(issue));
+    if is_declined_cancellation {
         return Some(LedgerEvent::State(StateEvent::CancelAbandoned));
     }
-    (issue.code == IssueCode::PaymentDue).then_some(LedgerEvent::UnderpaymentAccepted)
+
+    if issue.code == IssueCode::PaymentDue {
+        return Some(LedgerEvent::UnderpaymentAccepted);
+    }
+
+    None
 }
 
-/// Raises and ends the issues that follow from the ledger.
+/// Raises the issues that follow from an order's ledger, and ends those whose cause is gone.
 pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
+    // A comparison with the ERP has raised these issues, but the ledger can show that they are
+    // over.
     let is_refunded = ledger.balance().is_fully_refunded();
     issues.end(|issue| match issue.code {
         IssueCode::ShortDelivery => is_refunded || ledger.has_nothing_open(),
@@ -201,136 +289,225 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
         IssueCode::ReopenedInErp => !ledger.state().is_cancelled(),
         _ => false,
     });
-    match cancel_declined(ledger) {
-        Some(issue) => issues.raise(issue),
-        None => issues.0.retain(|(issue, _)| {
-            issue.code != IssueCode::CancelRejected || issue.subject != BY_OPERATOR
-        }),
-    }
-    if let Some(returns) = ledger.returns() {
-        let issue = Issue::new(IssueCode::GoodsReturned)
-            .subject(&returns.latest)
-            .value(&returns.latest);
-        issues.set(
-            IssueCode::GoodsReturned,
-            ledger.has_outstanding_return().then_some(issue),
-        );
-    }
+
+    review_declined_cancellation(issues, ledger);
+    review_returns(issues, ledger);
+
     issues.set(IssueCode::PaidNotRefunded, refund_due(issues, ledger));
-    let payment_due = ledger
-        .payment_due()
-        .filter(|_| ledger.stop() != Some(Stop::Cancelled));
-    let payment_due = payment_due.map(|amount| about_money(IssueCode::PaymentDue, amount, ledger));
-    issues.set(
-        IssueCode::PaymentDue,
-        payment_due.map(|issue| issue.detail(where_goods_are(ledger, erp))),
-    );
+    issues.set(IssueCode::PaymentDue, payment_due(ledger, erp));
     issues.set(IssueCode::GoodsStopped, goods_stopped(issues, ledger, erp));
 }
 
-/// The issue of an operator's cancellation that came too late. The inbox reports the shop's own.
-#[must_use]
-pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
-    let is_open = ledger.state() == OrderState::CancelDeclined(CancelledBy::Operator)
-        && !ledger.balance().is_fully_refunded();
-    let detail = "The ERP does not cancel it, and the shop has not been told. Done gives the cancellation up, and lets the rest ship.";
-    is_open.then(|| cancel_rejected(detail, ledger).subject(BY_OPERATOR))
+/// Raises or removes the issue of an operator's cancellation that the ERP has declined.
+fn review_declined_cancellation(issues: &mut IssueList, ledger: &Ledger) {
+    if let Some(issue) = cancel_declined(ledger) {
+        issues.raise(issue);
+        return;
+    }
+
+    // A closed issue is removed too, so that a second declined cancellation is reported again.
+    issues.0.retain(|(issue, _)| {
+        let is_of_operator =
+            issue.code == IssueCode::CancelRejected && issue.subject == BY_OPERATOR;
+        !is_of_operator
+    });
 }
 
-/// The issue of a cancellation that came too late, with what is left to do about the goods.
+/// Raises the issue of returned goods while a return is outstanding, and removes it afterwards.
+fn review_returns(issues: &mut IssueList, ledger: &Ledger) {
+    let Some(returns) = ledger.returns() else {
+        return;
+    };
+
+    if !ledger.has_outstanding_return() {
+        issues.set(IssueCode::GoodsReturned, None);
+        return;
+    }
+
+    // The latest return is the subject, so a further return is reported even if an operator has
+    // closed the issue of an earlier one.
+    let issue = Issue::new(IssueCode::GoodsReturned)
+        .subject(&returns.latest)
+        .value(&returns.latest);
+    issues.set(IssueCode::GoodsReturned, Some(issue));
+}
+
+/// The issue of an operator's cancellation that the ERP has declined. The inbox reports a declined
+/// cancellation that came from the shop.
+#[must_use]
+pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
+    if ledger.state() != OrderState::CancelDeclined(CancelledBy::Operator) {
+        return None;
+    }
+
+    // A full refund has taken the sale back, which is what the cancellation was for.
+    if ledger.balance().is_fully_refunded() {
+        return None;
+    }
+
+    let reason = "The ERP does not cancel it, and the shop has not been told. \
+                  Done gives the cancellation up, and lets the rest ship.";
+    Some(cancel_rejected(reason, ledger).subject(BY_OPERATOR))
+}
+
+/// The issue of a cancellation that came too late. Its detail is `reason`, followed by what is left
+/// to do about the goods.
 #[must_use]
 pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
-    let is_all_back = ledger.returns().is_some()
-        && ledger
-            .goods()
-            .all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
-    let goods = if is_all_back {
+    // Shipments and returns name lines by id, so nothing is known about a line without one.
+    let customer_keeps_nothing = ledger
+        .goods()
+        .all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
+    let about_goods = if ledger.returns().is_some() && customer_keeps_nothing {
         "The goods have come back."
     } else {
         "Stop the goods in the ERP, or ask the customer to return them."
     };
-    Issue::new(IssueCode::CancelRejected)
-        .detail(&format!("{}. {goods}", reason.trim_end_matches('.')))
+
+    let reason = reason.trim_end_matches('.');
+    Issue::new(IssueCode::CancelRejected).detail(&format!("{reason}. {about_goods}"))
 }
 
+/// The issue of money that the customer has yet to get back, if there is any.
+///
+/// A customer pays 100, and the shop reduces the order to 70, so 30 are owed. If a refund of 10
+/// waits in another open issue, this issue asks for the remaining 20.
 fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
+    const CODE: IssueCode = IssueCode::PaidNotRefunded;
     const ADVICE: &str =
         "Refund that in the shop. If you return it in another way, record it on the order's page.";
-    if let Some(open) = issues
-        .open(IssueCode::PaidNotRefunded)
-        .find(|open| open.subject == UNCONFIRMED)
-    {
-        return Some(open.clone());
+
+    // The question whether money was returned twice stays until an operator has answered it.
+    if let Some(question) = issues.open(CODE).find(|open| open.subject == UNCONFIRMED) {
+        return Some(question.clone());
     }
-    let unrecorded = IssueCode::matching(IssueCode::is_unrecorded_refund)
-        .into_iter()
-        .flat_map(|code| issues.open(code));
-    let returned: Decimal = unrecorded
-        .filter_map(|issue| exact(issue.params.amount.as_ref()?))
-        .sum();
-    let due = ledger.refund_due().filter(|due| *due > returned)? - returned;
-    let issue = about_money(IssueCode::PaidNotRefunded, due, ledger);
-    // Version 0.2 had other subjects, so an operator's decision is recognised by its amount.
-    let is_decided = |(closed, state): &&(Issue, State)| {
-        *state == State::Closed
-            && closed.code == issue.code
-            && closed.subject != UNCONFIRMED
-            && closed.params.amount == issue.params.amount
-    };
-    if let Some((closed, _)) = issues.0.iter().find(is_decided) {
+
+    let owed = ledger.refund_due()?;
+
+    // Refunds that wait in an open issue have already reached the customer.
+    let unrecorded_refunds = sum_of_unrecorded_refunds(issues);
+    if owed <= unrecorded_refunds {
+        return None;
+    }
+
+    let issue = issue_about_amount(CODE, owed - unrecorded_refunds, ledger);
+
+    // An issue that an operator has closed for the same amount stays closed. It is recognised by
+    // its amount, because version 0.2 gave it another subject.
+    let closed_for_same_amount = closed_issues(issues, CODE).find(|closed| {
+        closed.subject != UNCONFIRMED && closed.params.amount == issue.params.amount
+    });
+    if let Some(closed) = closed_for_same_amount {
         return Some(closed.clone());
     }
+
     if !ledger.state().is_cancelled() {
-        return Some(issue.detail(&format!(
-            "The order was reduced after its payment. {ADVICE}"
-        )));
+        let detail = format!("The order was reduced after its payment. {ADVICE}");
+        return Some(issue.detail(&detail));
     }
-    // While the ERP delivers a cancelled order, a refund is the wrong advice.
-    (!issues.has_open(&[IssueCode::ReopenedInErp, IssueCode::CancelledAfterShipping])).then(|| {
-        issue.detail(&format!(
-            "The order is cancelled. If that is a mistake, reopen it in the shop. {ADVICE}"
-        ))
-    })
+
+    // The order is cancelled. If the ERP ships it or has shipped it, a refund is the wrong advice.
+    let is_shipping_anyway =
+        issues.has_open(&[IssueCode::ReopenedInErp, IssueCode::CancelledAfterShipping]);
+    if is_shipping_anyway {
+        return None;
+    }
+
+    let detail =
+        format!("The order is cancelled. If that is a mistake, reopen it in the shop. {ADVICE}");
+    Some(issue.detail(&detail))
 }
 
-/// The amount is the subject, so closing the issue accepts no other amount.
-fn about_money(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
+/// The sum of the shop's refunds that are not in the ledger, because each waits in an open issue.
+fn sum_of_unrecorded_refunds(issues: &IssueList) -> Decimal {
+    IssueCode::matching(IssueCode::is_unrecorded_refund)
+        .into_iter()
+        .flat_map(|code| issues.open(code))
+        .filter_map(|issue| exact(issue.params.amount.as_ref()?))
+        .sum()
+}
+
+/// The issue of money that the customer still has to pay, because the order was raised after it had
+/// been paid in full.
+fn payment_due(ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
+    let amount = ledger.payment_due()?;
+
+    // Nobody should collect money for an order that is cancelled, or is being cancelled.
+    if ledger.stop() == Some(Stop::Cancelled) {
+        return None;
+    }
+
+    let issue = issue_about_amount(IssueCode::PaymentDue, amount, ledger);
+    Some(issue.detail(where_goods_are(ledger, erp)))
+}
+
+/// The issue of an order that may not ship because it is on hold or fully refunded. The other
+/// reasons to stop an order have their own issue, or need none.
+fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
+    let stop = ledger.stop()?;
+
+    let reason = match stop {
+        Stop::OnHold => {
+            // A hold that begins after everything has shipped stops nothing. But if the goods
+            // leave in spite of a hold that is already reported, its issue stays.
+            let is_all_shipped =
+                ledger.fulfilment() == Fulfilment::Shipped && ledger.has_nothing_open();
+            let is_already_reported = issues.open(IssueCode::GoodsStopped).next().is_some();
+            if is_all_shipped && !is_already_reported {
+                return None;
+            }
+
+            "it is paid, but on hold or marked as refunded in the shop"
+        }
+        Stop::Refunded => {
+            // A webhook ERP has neither capability. It need not report shipments, so an order
+            // that looks unshipped may have left long ago.
+            let erp_reports_shipments = erp.amends || erp.ships_refunded_goods;
+            let is_refunded_before_shipping = ledger.should_cancel_as_refunded(Decimal::ZERO);
+            if !erp_reports_shipments || !is_refunded_before_shipping {
+                return None;
+            }
+
+            "it is refunded in full"
+        }
+        Stop::Cancelled | Stop::AwaitingPayment | Stop::Underpaid => return None,
+    };
+
+    let issue = Issue::new(IssueCode::GoodsStopped)
+        .subject(stop.as_str())
+        .value(reason)
+        .detail(where_goods_are(ledger, erp));
+    Some(issue)
+}
+
+/// The sentence that tells an operator what happens to the goods of an order that may not ship.
+fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
+    if ledger.fulfilment() == Fulfilment::Shipped {
+        "The goods have already left."
+    } else if erp.amends {
+        "The goods wait."
+    } else {
+        "This kind of ERP cannot hold goods: stop the delivery there by hand, and release it \
+         afterwards."
+    }
+}
+
+/// An issue about an amount in the order's currency. The amount is also the issue's subject, so an
+/// operator who closes the issue accepts this amount and no other.
+fn issue_about_amount(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
     let issue = Issue::new(code).subject(&amount.normalize().to_string());
+
     match Currency::from_code(&ledger.order().currency) {
         Some(currency) => issue.amount(amount, currency),
         None => issue,
     }
 }
 
-fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
-    let stop = ledger.stop()?;
-    // Goods that leave in spite of the hold do not end its issue.
-    let has_goods = ledger.fulfilment() != Fulfilment::Shipped
-        || !ledger.has_nothing_open()
-        || issues.open(IssueCode::GoodsStopped).next().is_some();
-    // A webhook ERP need not report shipments, so its refunded order may be long delivered.
-    let sees_goods = erp.amends || erp.ships_refunded_goods;
-    let why = match stop {
-        Stop::OnHold if has_goods => "it is paid, but on hold or marked as refunded in the shop",
-        Stop::Refunded if sees_goods && ledger.should_cancel_as_refunded(Decimal::ZERO) => {
-            "it is refunded in full"
-        }
-        _ => return None,
-    };
-    Some(
-        Issue::new(IssueCode::GoodsStopped)
-            .subject(stop.as_str())
-            .value(why)
-            .detail(where_goods_are(ledger, erp)),
-    )
-}
-
-fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
-    match ledger.fulfilment() {
-        Fulfilment::Shipped => "The goods have already left.",
-        _ if erp.amends => "The goods wait.",
-        _ => {
-            "This kind of ERP cannot hold goods: stop the delivery there by hand, and release it afterwards."
-        }
-    }
+/// The issues with this code that an operator has closed.
+pub(super) fn closed_issues(issues: &IssueList, code: IssueCode) -> impl Iterator<Item = &Issue> {
+    issues
+        .0
+        .iter()
+        .filter(move |(issue, state)| issue.code == code && *state == IssueState::Closed)
+        .map(|(issue, _)| issue)
 }

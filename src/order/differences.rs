@@ -1,44 +1,29 @@
-//! Turns the comparison with the ERP into issues, with advice that follows from its figures. No I/O
-//! and no clock.
+//! Turns the comparison of an order with its sale into issues, with advice that follows from the
+//! figures. This module has no I/O and no clock.
+//!
+//! The *gap* of a difference is the ERP's figure less the shop's. If the net sale is 100 in the
+//! shop and 90 in the ERP, the gap is -10.
 
-use model::ledger::{
-    Books, Comparison, Difference, DifferenceKind, DocumentKind, Goods, Ledger, Stop,
-};
+use model::ledger::{Books, Comparison, Difference, DifferenceKind, DocumentKind, Ledger, Stop};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
 use super::decision;
 use crate::connectors::Capabilities;
-use crate::issues::{Issue, IssueCode, IssueList, State};
+use crate::issues::{Issue, IssueCode, IssueList, IssueState};
 use crate::money::Currency;
 use crate::store::order_check::Verdict;
 
-/// Begins the subject of a difference. Version 0.2 had no figures in it.
-const FIGURES: &str = "gap:";
+/// Begins the subject of a difference's issue. The subjects of version 0.2 lack it.
+const SUBJECT_PREFIX: &str = "gap:";
 
-/// Whether an open issue can be the reason for a difference with this code. Goods that are about to
-/// leave are explained only by a rejected stop or release, and the state of the sale by nothing.
-fn explains(cause: &Issue, code: IssueCode) -> bool {
-    use IssueCode as C;
-    let changes = &cause.params.changes;
-    match cause.code {
-        // An ERP that invoices what is delivered credits a return by itself.
-        C::GoodsReturned => code == C::NetSaleDiffers,
-        other if other.is_unrecorded_payment() => code == C::PaymentDiffers,
-        // An amendment without changes was to stop or release the goods.
-        C::ChangeRejected if changes.is_empty() => code == C::DeliveryDiffers,
-        C::ChangeRejected if !changes.iter().any(decision::is_of_lines) => false,
-        other => {
-            other.explains_difference()
-                && matches!(
-                    code,
-                    C::ShortDelivery | C::ExcessDelivery | C::NetSaleDiffers
-                )
-        }
-    }
-}
+/// An issue states the figures of at most this many differences.
+const MAX_STATED_DIFFERENCES: usize = 5;
 
-/// Raises and ends the issues of a comparison. A dead letter explains differences in money.
+/// Raises and ends an order's issues after a comparison, and returns the order's verdict.
+///
+/// One cause gets one issue. A difference is therefore not reported while another open issue or a
+/// dead letter explains it. `has_dead_letter` says that a message about money is a dead letter.
 pub fn review(
     issues: &mut IssueList,
     comparison: &Comparison,
@@ -46,62 +31,149 @@ pub fn review(
     erp: Capabilities,
     has_dead_letter: bool,
 ) -> Verdict {
+    // If the money was compared and nothing differs, staff have made any rejected change by hand.
     let has_books = comparison.books.is_some();
-    if has_books && comparison.shop_net_sale.is_some() && comparison.differences.is_empty() {
+    let money_was_compared = has_books && comparison.shop_net_sale.is_some();
+    if money_was_compared && comparison.differences.is_empty() {
         decision::on_amended(issues);
     }
-    let raised = issues_of(comparison, ledger);
-    // The credit note of the refund that is due takes a cancelled order's invoice back.
-    let awaits_refund = ledger.state().is_cancelled()
-        && issues.has_open(&[IssueCode::PaidNotRefunded])
-        && raised
-            .iter()
-            .any(|issue| issue.code == IssueCode::NetSaleDiffers);
+
+    let found = issues_of(comparison, ledger);
+
+    // A cancelled order that is still invoiced differs in its net sale. If its refund is due, the
+    // credit note of that refund will take the invoice back.
+    let net_sale_differs = found
+        .iter()
+        .any(|issue| issue.code == IssueCode::NetSaleDiffers);
+    let awaits_refund = net_sale_differs
+        && ledger.state().is_cancelled()
+        && issues.has_open(&[IssueCode::PaidNotRefunded]);
+
     for code in IssueCode::matching(IssueCode::is_of_comparison) {
-        let is_cause =
-            |(cause, state): &(Issue, State)| *state == State::Open && explains(cause, code);
-        let is_of_money = matches!(code, IssueCode::NetSaleDiffers | IssueCode::PaymentDiffers);
-        let has_cause = (has_books && issues.0.iter().any(is_cause))
-            || (has_dead_letter && is_of_money)
-            || (awaits_refund && code == IssueCode::NetSaleDiffers);
-        let is_closed_by_0_2 = |(issue, state): &(Issue, State)| {
-            issue.code == code && *state == State::Closed && !issue.subject.starts_with(FIGURES)
+        let Some(issue) = found.iter().find(|issue| issue.code == code) else {
+            issues.set(code, None);
+            continue;
         };
-        match raised.iter().find(|issue| issue.code == code) {
-            Some(_) if has_cause => issues.end(|issue| issue.code == code),
-            // Version 0.2 showed no amount, so nobody has accepted one.
-            Some(issue)
-                if issue.params.amount.is_none() && issues.0.iter().any(is_closed_by_0_2) => {}
-            issue => issues.set(code, issue.cloned()),
+
+        let is_of_money = matches!(code, IssueCode::NetSaleDiffers | IssueCode::PaymentDiffers);
+        let explained_by_issue = has_books && has_open_cause(issues, code);
+        let explained_by_dead_letter = has_dead_letter && is_of_money;
+        let explained_by_refund = awaits_refund && code == IssueCode::NetSaleDiffers;
+        if explained_by_issue || explained_by_dead_letter || explained_by_refund {
+            issues.end(|open| open.code == code);
+            continue;
+        }
+
+        if !was_accepted_in_version_0_2(issues, issue) {
+            issues.set(code, Some(issue.clone()));
         }
     }
+
     decision::review(issues, ledger, erp);
 
-    if awaits_refund
-        || issues.has_open(&IssueCode::matching(IssueCode::is_difference))
-        || issues.has_open(&IssueCode::matching(IssueCode::explains_difference))
-    {
+    let has_open_difference = issues.has_open(&IssueCode::matching(IssueCode::is_difference));
+    let has_open_explanation =
+        issues.has_open(&IssueCode::matching(IssueCode::explains_difference));
+    if has_open_difference || has_open_explanation || awaits_refund {
         Verdict::Differs
     } else if has_dead_letter {
         Verdict::NotChecked
     } else if comparison.differences.is_empty() {
         Verdict::Agrees
     } else {
+        // There are differences, and an operator has closed their issues.
         Verdict::Accepted
     }
 }
 
-/// One issue for each kind of difference. Goods have a price, so their issue includes the net sale.
+/// Whether an open issue explains a difference that would be reported with this code.
+fn has_open_cause(issues: &IssueList, code: IssueCode) -> bool {
+    issues
+        .0
+        .iter()
+        .any(|(cause, state)| *state == IssueState::Open && explains(cause, code))
+}
+
+/// Whether the open issue `cause` can be the reason for a difference that would be reported with
+/// the code `difference`. Nothing explains a difference in the sale's status.
+fn explains(cause: &Issue, difference: IssueCode) -> bool {
+    // An ERP that invoices delivered quantities credits a return by itself.
+    if cause.code == IssueCode::GoodsReturned {
+        return difference == IssueCode::NetSaleDiffers;
+    }
+
+    if cause.code.is_unrecorded_payment() {
+        return difference == IssueCode::PaymentDiffers;
+    }
+
+    if cause.code == IssueCode::ChangeRejected {
+        let changes = &cause.params.changes;
+
+        // An amendment without changes was to stop or release the goods.
+        if changes.is_empty() {
+            return difference == IssueCode::DeliveryDiffers;
+        }
+
+        // A rejected change of an address, for example, moves no quantity and no amount.
+        if !changes.iter().any(decision::is_of_lines) {
+            return false;
+        }
+    }
+
+    // Any other cause, such as a refund that was not sent, explains only quantities and the net
+    // sale.
+    let is_of_goods_or_net_sale = matches!(
+        difference,
+        IssueCode::ShortDelivery | IssueCode::ExcessDelivery | IssueCode::NetSaleDiffers
+    );
+    cause.code.explains_difference() && is_of_goods_or_net_sale
+}
+
+/// Whether an operator has already accepted the difference in `issue`, by closing an issue with the
+/// same code that version 0.2 had raised.
+fn was_accepted_in_version_0_2(issues: &IssueList, issue: &Issue) -> bool {
+    // Version 0.2 showed no amounts, so nobody has accepted one.
+    if issue.params.amount.is_some() {
+        return false;
+    }
+
+    decision::closed_issues(issues, issue.code)
+        .any(|closed| !closed.subject.starts_with(SUBJECT_PREFIX))
+}
+
+/// The issues that report a comparison's differences. Differences with the same issue code share
+/// one issue.
 #[must_use]
 pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
+    let mut issues = Vec::new();
+
+    for code in IssueCode::matching(IssueCode::is_of_comparison) {
+        let differences: Vec<&Difference> = comparison
+            .differences
+            .iter()
+            .filter(|difference| code_of(difference, comparison) == code)
+            .collect();
+        issues.extend(issue_about(code, &differences, comparison, ledger));
+    }
+
+    issues
+}
+
+/// The code of the issue that reports a difference.
+///
+/// A difference in the net sale joins the issue of its probable cause. If a mug for 10 is missing,
+/// the net sale is 10 too low as well, and the issue of the missing mug reports both.
+fn code_of(difference: &Difference, comparison: &Comparison) -> IssueCode {
     use DifferenceKind as D;
-    let has = |kind| {
+
+    let also_has = |kind| {
         comparison
             .differences
             .iter()
-            .any(|difference| difference.kind == kind)
+            .any(|other| other.kind == kind)
     };
-    let code_of = |difference: &Difference| match difference.kind {
+
+    match difference.kind {
         D::MissingSale => IssueCode::SaleMissing,
         D::ActiveSale => IssueCode::ReopenedInErp,
         D::CancelledSale => IssueCode::CancelledAfterShipping,
@@ -109,110 +181,129 @@ pub fn issues_of(comparison: &Comparison, ledger: &Ledger) -> Vec<Issue> {
         D::OutstandingReturn => IssueCode::GoodsReturned,
         D::Shortfall => IssueCode::ShortDelivery,
         D::Excess => IssueCode::ExcessDelivery,
-        D::NetSale if has(D::ActiveSale) => IssueCode::ReopenedInErp,
-        D::NetSale if has(D::Shortfall) => IssueCode::ShortDelivery,
-        D::NetSale if has(D::Excess) => IssueCode::ExcessDelivery,
+        D::NetSale if also_has(D::ActiveSale) => IssueCode::ReopenedInErp,
+        D::NetSale if also_has(D::Shortfall) => IssueCode::ShortDelivery,
+        D::NetSale if also_has(D::Excess) => IssueCode::ExcessDelivery,
         D::NetSale => IssueCode::NetSaleDiffers,
         D::Payment | D::Payer => IssueCode::PaymentDiffers,
-    };
-    let issue = |&code: &IssueCode| {
-        let own: Vec<&Difference> = comparison
-            .differences
-            .iter()
-            .filter(|one| code_of(one) == code)
-            .collect();
-        let first = *own.first()?;
-        let mut sentences: Vec<String> = own
-            .iter()
-            .take(5)
-            .filter_map(|difference| figures(difference, ledger))
-            .collect();
-        let mut issue = Issue::new(code).subject(&subject(&own));
-        if matches!(first.kind, D::Shortfall | D::Excess) {
-            issue = issue.value(&goods(&own));
-        }
-        sentences
-            .extend(advice(first, comparison, ledger).map(|advice| advice.text(first, ledger)));
-        if !sentences.is_empty() {
-            issue = issue.detail(&sentences.join(" "));
-        }
-        let money = own.iter().find(|difference| difference.kind == D::NetSale);
-        Some(
-            match money.zip(Currency::from_code(&ledger.order().currency)) {
-                Some((money, currency)) => issue.amount(money.gap().abs(), currency),
-                None => issue,
-            },
-        )
-    };
-    IssueCode::matching(IssueCode::is_of_comparison)
-        .iter()
-        .filter_map(issue)
-        .collect()
+    }
 }
 
-/// The gaps are the subject, so closing the issue accepts no others.
-fn subject(differences: &[&Difference]) -> String {
+/// The one issue that reports these differences, or `None` if there are none.
+fn issue_about(
+    code: IssueCode,
+    differences: &[&Difference],
+    comparison: &Comparison,
+    ledger: &Ledger,
+) -> Option<Issue> {
+    let first = *differences.first()?;
+    let mut issue = Issue::new(code).subject(&subject_of(differences));
+
+    let is_about_goods = matches!(
+        first.kind,
+        DifferenceKind::Shortfall | DifferenceKind::Excess
+    );
+    if is_about_goods {
+        issue = issue.value(&list_goods(differences));
+    }
+
+    // The detail states the figures, and then gives the advice for the first difference.
+    let mut sentences: Vec<String> = differences
+        .iter()
+        .take(MAX_STATED_DIFFERENCES)
+        .filter_map(|difference| state_figures(difference, ledger))
+        .collect();
+    if let Some(advice) = advice(first, comparison, ledger) {
+        sentences.push(advice.text(first, ledger));
+    }
+    if !sentences.is_empty() {
+        issue = issue.detail(&sentences.join(" "));
+    }
+
+    // The issue's amount is the gap in the net sale, if the issue includes that difference.
+    let net_sale = differences
+        .iter()
+        .find(|difference| difference.kind == DifferenceKind::NetSale);
+    if let Some(net_sale) = net_sale
+        && let Some(currency) = Currency::from_code(&ledger.order().currency)
+    {
+        issue = issue.amount(net_sale.gap().abs(), currency);
+    }
+
+    Some(issue)
+}
+
+/// The subject of an issue: a digest of its differences and their gaps. An operator who closes the
+/// issue accepts exactly these gaps, because any other gap makes a new subject, and so a new issue.
+fn subject_of(differences: &[&Difference]) -> String {
     let mut digest = Sha256::new();
     for difference in differences {
         digest.update(format!(
             "{} {} {}\n",
             difference.kind,
-            name(difference),
+            name_of(difference),
             difference.gap()
         ));
     }
-    format!("{FIGURES}{}", hex::encode(&digest.finalize()[..8]))
+
+    format!("{SUBJECT_PREFIX}{}", hex::encode(&digest.finalize()[..8]))
 }
 
-fn name(difference: &Difference) -> &str {
+/// The name of the line or the payment that differs. It is empty for any other difference.
+fn name_of(difference: &Difference) -> &str {
     difference.name.as_deref().unwrap_or_default()
 }
 
-fn goods(differences: &[&Difference]) -> String {
-    let lines = differences
+/// Lists the missing or surplus goods: `2 of 'Mug', 1 of 'Plate'`.
+fn list_goods(differences: &[&Difference]) -> String {
+    let lines: Vec<String> = differences
         .iter()
-        .filter(|difference| difference.kind != DifferenceKind::NetSale);
-    lines
-        .map(|line| format!("{} of '{}'", line.gap().abs(), name(line)))
-        .collect::<Vec<_>>()
-        .join(", ")
+        .filter(|difference| difference.kind != DifferenceKind::NetSale)
+        .map(|line| format!("{} of '{}'", line.gap().abs(), name_of(line)))
+        .collect();
+
+    lines.join(", ")
 }
 
-fn money(amount: Decimal, ledger: &Ledger) -> String {
-    let digits = ledger.order().minor_digits();
+/// An amount with the order's currency, and that currency's number of decimals: `12.50 EUR`.
+fn format_money(amount: Decimal, ledger: &Ledger) -> String {
+    let order = ledger.order();
+    let digits = order.minor_digits();
+
     format!(
         "{:.*} {}",
         digits as usize,
         amount.round_dp(digits),
-        ledger.order().currency
+        order.currency
     )
 }
 
-/// Both sides of a difference, as a sentence.
-fn figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
-    let (shop, erp) = difference.shop.zip(difference.erp)?;
-    let name = name(difference);
-    let amounts = || {
-        format!(
-            "{} in the shop and {} in the ERP",
-            money(shop, ledger),
-            money(erp, ledger)
-        )
-    };
-    Some(match difference.kind {
-        DifferenceKind::NetSale => format!("The net sale is {}.", amounts()),
-        DifferenceKind::Payment => format!("The payment {name} is {}.", amounts()),
-        DifferenceKind::Payer => {
-            format!(
-                "The payment {name} of {} belongs to another customer than the invoice.",
-                money(erp, ledger)
-            )
+/// A sentence with the shop's and the ERP's figure. `None` for a difference in status, which has no
+/// figures.
+fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
+    let shop = difference.shop?;
+    let erp = difference.erp?;
+    let name = name_of(difference);
+    let shop_money = format_money(shop, ledger);
+    let erp_money = format_money(erp, ledger);
+
+    let sentence = match difference.kind {
+        DifferenceKind::NetSale => {
+            format!("The net sale is {shop_money} in the shop and {erp_money} in the ERP.")
         }
+        DifferenceKind::Payment => {
+            format!("The payment {name} is {shop_money} in the shop and {erp_money} in the ERP.")
+        }
+        DifferenceKind::Payer => format!(
+            "The payment {name} of {erp_money} belongs to another customer than the invoice."
+        ),
+        // The other figures are quantities of goods.
         _ => format!("Of '{name}' the customer gets {shop} by the shop and {erp} by the ERP."),
-    })
+    };
+    Some(sentence)
 }
 
-/// What ends a difference.
+/// What an operator should do to end a difference. Each variant's comment says when it applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
     /// The ERP ships an order that waits for its first payment.
@@ -224,14 +315,14 @@ pub enum Advice {
     /// Goods are missing.
     ShipOrRefund,
     /// Goods are missing, and a refund without quantities may have been for them.
-    ShipOrStrike,
+    ShipOrRemove,
     /// There are too many goods.
     TakeBackOrAdd,
-    /// Nothing is sold, and something is invoiced.
+    /// The order is cancelled, and something is still invoiced.
     ReverseInvoice,
-    /// Nothing is sold, and more is credited than invoiced.
+    /// The order is cancelled, and more is credited than invoiced.
     CancelCredit,
-    /// The ERP credits a return by itself, and its refund has a credit note as well.
+    /// The ERP credits a return by itself, and the return's refund has a credit note as well.
     CreditedTwice,
     /// Staff have reversed an invoice, or a part of it.
     InvoiceAgainOrRefund,
@@ -243,121 +334,196 @@ pub enum Advice {
     UndoChange,
     /// A payment was changed in the ERP.
     RestorePayment,
-    /// The ERP has paid out money that the shop does not know.
+    /// The ERP has an outgoing payment that the shop does not know.
     CancelOrMatchPayout,
     /// The invoice's customer has changed since the payment.
     MovePayment,
 }
 
-/// The advice for a difference, unless the text of its issue code has it.
+/// The advice for a difference. `None` if the text of its issue code already says what to do.
 #[must_use]
 pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger) -> Option<Advice> {
     use DifferenceKind as D;
-    Some(match difference.kind {
+
+    let awaits_first_payment = ledger.stop() == Some(Stop::AwaitingPayment);
+    let has_refund_without_quantities = !ledger.credit_without_goods().is_zero();
+    let is_unknown_to_shop = difference.shop == Some(Decimal::ZERO);
+
+    let advice = match difference.kind {
         D::MissingSale | D::ActiveSale | D::CancelledSale | D::OutstandingReturn => return None,
-        D::NotStopped if ledger.stop() == Some(Stop::AwaitingPayment) => Advice::ConfirmPayment,
+        D::NotStopped if awaits_first_payment => Advice::ConfirmPayment,
         D::NotStopped => Advice::StopDelivery,
         D::NotReleased => Advice::ReleaseDelivery,
-        D::Shortfall if ledger.credit_without_goods().is_zero() => Advice::ShipOrRefund,
-        D::Shortfall => Advice::ShipOrStrike,
+        D::Shortfall if has_refund_without_quantities => Advice::ShipOrRemove,
+        D::Shortfall => Advice::ShipOrRefund,
         D::Excess => Advice::TakeBackOrAdd,
         D::NetSale => advice_on_net_sale(difference.gap(), comparison.books.as_ref()?, ledger),
-        D::Payment if difference.shop == Some(Decimal::ZERO) => Advice::CancelOrMatchPayout,
+        D::Payment if is_unknown_to_shop => Advice::CancelOrMatchPayout,
         D::Payment => Advice::RestorePayment,
         D::Payer => Advice::MovePayment,
-    })
+    };
+    Some(advice)
 }
 
-/// Credit notes are blamed only if they explain the whole gap, because a refund moves real money.
+/// The advice for a net sale that differs. `gap` is the ERP's net sale less the shop's.
+///
+/// The net sale is 100 in the shop and 90 in the ERP. If the ERP has a credit note of 10 without a
+/// refund, that credit note explains the gap, and the customer may be owed a refund. A credit note
+/// of 4 explains only a part. The advice then suggests no refund, because a refund moves real
+/// money.
 fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
     let balance = ledger.balance();
-    let surplus = books.sum_of(DocumentKind::CreditNote) - balance.credited();
     let tolerance = books.tolerance(ledger.order().minor_digits());
-    let is_explained = (gap + surplus).abs() <= tolerance;
-    let unnamed = |goods: Goods| (goods.returned - goods.credited_returns).max(Decimal::ZERO);
-    let returned: Decimal = ledger
-        .goods()
-        .filter_map(|(line, goods)| ledger.order().price_of(line, unnamed(goods)))
-        .sum();
-    let is_return =
-        (gap + returned).abs() <= tolerance && returned <= balance.credited() + tolerance;
-    match (balance.is_cancelled, is_explained, gap > Decimal::ZERO) {
-        (true, _, true) => Advice::ReverseInvoice,
-        (true, _, false) => Advice::CancelCredit,
-        (false, _, false) if is_return => Advice::CreditedTwice,
-        (false, true, false) if (gap + books.reversed).abs() <= tolerance => {
-            Advice::InvoiceAgainOrRefund
-        }
-        (false, true, true) => Advice::AddCredit,
-        (false, true, false) if -gap <= balance.refundable() => Advice::RefundOrCancelCredit,
-        _ => Advice::UndoChange,
+    let erp_is_higher = gap > Decimal::ZERO;
+
+    // The net sale of a cancelled order has to be zero.
+    if balance.is_cancelled {
+        return if erp_is_higher {
+            Advice::ReverseInvoice
+        } else {
+            Advice::CancelCredit
+        };
     }
+
+    // The surplus is below zero if credit notes are missing.
+    let surplus_credit = books.sum_of(DocumentKind::CreditNote) - balance.credited();
+    let credit_notes_explain_gap = (gap + surplus_credit).abs() <= tolerance;
+
+    if erp_is_higher {
+        return if credit_notes_explain_gap {
+            Advice::AddCredit
+        } else {
+            Advice::UndoChange
+        };
+    }
+
+    // From here on, the ERP's net sale is too low by this amount.
+    let missing = -gap;
+
+    // An ERP that invoices delivered quantities credits a return by itself. If the shop has
+    // refunded that return without naming the goods, the refund's credit note credits it a second
+    // time.
+    let returned = price_of_returns_that_no_refund_names(ledger);
+    let returns_explain_gap = (missing - returned).abs() <= tolerance;
+    let refunds_cover_returns = returned <= balance.credited() + tolerance;
+    if returns_explain_gap && refunds_cover_returns {
+        return Advice::CreditedTwice;
+    }
+
+    if !credit_notes_explain_gap {
+        return Advice::UndoChange;
+    }
+
+    let reversed_invoice_explains_gap = (missing - books.reversed).abs() <= tolerance;
+    if reversed_invoice_explains_gap {
+        return Advice::InvoiceAgainOrRefund;
+    }
+
+    let shop_can_refund_gap = missing <= balance.refundable();
+    if shop_can_refund_gap {
+        return Advice::RefundOrCancelCredit;
+    }
+
+    Advice::UndoChange
+}
+
+/// The price of the returned pieces that no refund lists among its quantities. A line whose price
+/// is unknown counts as zero.
+fn price_of_returns_that_no_refund_names(ledger: &Ledger) -> Decimal {
+    ledger
+        .goods()
+        .filter_map(|(line, goods)| {
+            let pieces = (goods.returned - goods.credited_returns).max(Decimal::ZERO);
+            ledger.order().price_of(line, pieces)
+        })
+        .sum()
 }
 
 impl Advice {
+    /// The advice as an operator reads it, with the amounts filled in.
     fn text(self, difference: &Difference, ledger: &Ledger) -> String {
-        let text = match self {
+        let gap = format_money(difference.gap().abs(), ledger);
+        let credit = format_money(ledger.credit_without_goods(), ledger);
+
+        self.template()
+            .replace("{gap}", &gap)
+            .replace("{credit}", &credit)
+    }
+
+    /// The text of the advice. `{gap}` stands for the size of the difference, and `{credit}` for
+    /// what the shop has refunded without quantities.
+    fn template(self) -> &'static str {
+        match self {
             Advice::ConfirmPayment => {
-                "The order waits for its payment in the shop, but the ERP has released its goods. If the money has \
-                 arrived, mark the order as paid in the shop. If not, stop the goods or collect it."
+                "The order waits for its payment in the shop, but the ERP has released its goods. \
+                 If the money has arrived, mark the order as paid in the shop. If not, stop the \
+                 goods or collect it."
             }
             Advice::StopDelivery => {
-                "The order may not ship, but the ERP has an open delivery. Cancel that delivery, or have it held back \
-                 if its goods are already picked or ordered."
+                "The order may not ship, but the ERP has an open delivery. Cancel that delivery, \
+                 or have it held back if its goods are already picked or ordered."
             }
             Advice::ReleaseDelivery => {
-                "The order may ship, but the ERP holds its goods back. Confirm the sale or make its delivery there, \
-                 or cancel the order."
+                "The order may ship, but the ERP holds its goods back. Confirm the sale or make \
+                 its delivery there, or cancel the order."
             }
             Advice::ShipOrRefund => "Ship that, or refund those quantities in the shop.",
-            Advice::ShipOrStrike => {
-                "If the {credit} that the shop has refunded were for that, refund nothing again, and take those \
-                 goods off the order in the shop. Otherwise ship them, or refund their quantities."
+            Advice::ShipOrRemove => {
+                "If the {credit} that the shop has refunded were for that, refund nothing again, \
+                 and take those goods off the order in the shop. Otherwise ship them, or refund \
+                 their quantities."
             }
             Advice::TakeBackOrAdd => {
-                "If that replaces lost or broken goods, accept the difference. If it is a mistake, take it off the sale \
-                 and its delivery, and book the return once it is back. If the customer is to pay for it, add it to \
-                 the order in the shop, and remove any line that was added in the ERP."
+                "If that replaces lost or broken goods, accept the difference. If it is a \
+                 mistake, take it off the sale and its delivery, and book the return once it is \
+                 back. If the customer is to pay for it, add it to the order in the shop, and \
+                 remove any line that was added in the ERP."
             }
             Advice::ReverseInvoice => {
                 "The order is cancelled: reverse the invoice with a credit note of {gap}."
             }
             Advice::CancelCredit => {
-                "The order is cancelled, and {gap} more is credited than invoiced. Cancel or reverse that credit."
+                "The order is cancelled, and {gap} more is credited than invoiced. Cancel or \
+                 reverse that credit."
             }
             Advice::CreditedTwice => {
-                "That is the price of the returned goods, which an ERP credits by itself if it invoices delivered \
-                 quantities. If so, cancel or reverse {gap} of the refund's credit note. If not, take back what was \
-                 changed in the ERP."
+                "That is the price of the returned goods, which an ERP credits by itself if it \
+                 invoices delivered quantities. If so, cancel or reverse {gap} of the refund's \
+                 credit note. If not, take back what was changed in the ERP."
             }
             Advice::InvoiceAgainOrRefund => {
-                "The invoice was reversed by {gap} in the ERP. If that was to correct it, invoice it again. If the \
-                 customer has yet to get that money, refund it in the shop, and no second credit note is made."
+                "The invoice was reversed by {gap} in the ERP. If that was to correct it, invoice \
+                 it again. If the customer has yet to get that money, refund it in the shop, and \
+                 no second credit note is made."
             }
             Advice::RefundOrCancelCredit => {
-                "The credit notes are {gap} higher than the refunds call for. If the customer has yet to get that \
-                 money, refund it in the shop, and no second credit note is made. If not, cancel or reverse that credit."
+                "The credit notes are {gap} higher than the refunds call for. If the customer has \
+                 yet to get that money, refund it in the shop, and no second credit note is made. \
+                 If not, cancel or reverse that credit."
             }
             Advice::AddCredit => {
-                "The credit notes are {gap} lower than the refunds. Restore the credit note, or add one to the invoice."
+                "The credit notes are {gap} lower than the refunds. Restore the credit note, or \
+                 add one to the invoice."
             }
             Advice::UndoChange => {
-                "Take back what was changed on the sale, its invoices or its credit notes. If a new price is meant, \
-                 edit the order in the shop to match; a refund alone would be credited on top."
+                "Take back what was changed on the sale, its invoices or its credit notes. If a \
+                 new price is meant, edit the order in the shop to match; a refund alone would be \
+                 credited on top."
             }
             Advice::RestorePayment => {
-                "If the money is booked in another way, accept the difference. Otherwise correct that payment in the \
-                 ERP, or enter it if it is gone. Its memo must be the sale's number and the payment's reference."
+                "If the money is booked in another way, accept the difference. Otherwise correct \
+                 that payment in the ERP, or enter it if it is gone. Its memo must be the sale's \
+                 number and the payment's reference."
             }
             Advice::CancelOrMatchPayout => {
-                "A refund of this order is already booked as paid out. If this repeats it, cancel this one. If not, \
-                 match it with the order that it belongs to, or accept the difference."
+                "A refund of this order is already booked as paid out. If this repeats it, cancel \
+                 this one. If not, match it with the order that it belongs to, or accept the \
+                 difference."
             }
             Advice::MovePayment => {
-                "In the ERP, cancel the payment, and enter it again for the invoice's customer with the same memo."
+                "In the ERP, cancel the payment, and enter it again for the invoice's customer \
+                 with the same memo."
             }
-        };
-        text.replace("{gap}", &money(difference.gap().abs(), ledger))
-            .replace("{credit}", &money(ledger.credit_without_goods(), ledger))
+        }
     }
 }

@@ -20,7 +20,7 @@ use crate::{email, issues, on_db};
 
 /// Which orders to erase.
 #[derive(Clone, Copy, Debug)]
-pub enum Target<'a> {
+pub enum EraseTarget<'a> {
     /// One order, by its id.
     Order(&'a OrderId),
     /// All orders of a customer, by the shop's customer id or by email address.
@@ -46,20 +46,29 @@ pub enum EraseError {
     Database(#[from] DbError),
 }
 
-/// Erases the selected orders in one transaction, and writes the reason to the audit log. Returns
-/// their number. It is idempotent.
+/// The decision in the audit log.
+const ERASE: &str = "erase";
+
+/// Why an order that the inbox or an operator still has to deal with cannot be erased.
+const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
+
+/// Erases the personal data of the selected orders in one transaction, and writes the reason to the
+/// audit log. Returns the number of orders. Erasing an order again does no harm.
 ///
 /// # Errors
-/// An [`EraseError`]; nothing has changed.
+/// An [`EraseError`]; nothing has changed. One order that is still in progress keeps all of them
+/// from being erased.
 pub fn erase(
     db: &mut Db,
     tenant_id: &TenantId,
-    target: Target<'_>,
+    target: EraseTarget<'_>,
     reason: &str,
 ) -> Result<usize, EraseError> {
+    // The outer result is the database's, and the inner one is the answer to the caller.
     db.transaction(LOCK_WAIT, |db| {
-        if let Target::Customer(customer) = target
-            && customer.contains('@')
+        // The inbox may hold an order of this customer that has not been imported yet.
+        if let EraseTarget::Customer(customer) = target
+            && is_email_address(customer)
             && let Some(order_id) = inbox::find_in_progress(db, tenant_id, customer)?
         {
             return Ok(Err(EraseError::Open {
@@ -67,9 +76,15 @@ pub fn erase(
                 why: UNPROCESSED_EVENT.to_owned(),
             }));
         }
-        let found = find(db, tenant_id, target)?;
+
+        let found = match target {
+            EraseTarget::Order(order_id) => vec![order_id.clone()],
+            EraseTarget::Customer(customer) => orders_of_customer(db, tenant_id, customer)?,
+        };
+
+        // Every command locks an order before it queues a message for it. So with these locks, no
+        // new work can begin between the check and the erasure.
         let order_ids: Vec<&OrderId> = found.iter().collect();
-        // Every command locks an order before it enqueues a message for it.
         let orders = order::lock_all(db, tenant_id, &order_ids)?;
         for order in &orders {
             if let Some(why) = pending_work(db, tenant_id, order)? {
@@ -79,49 +94,56 @@ pub fn erase(
                 }));
             }
         }
+
         let now = db.now()?;
         for order in &orders {
             erase_content(db, tenant_id, order, now)?;
             erase_shipments_and_refunds(db, tenant_id, order, now)?;
-            erase_free_text(db, tenant_id, order)?;
+            erase_messages(db, tenant_id, order)?;
+            erase_reasons_of_operators(db, tenant_id, order)?;
             if let Some(key) = OrderKey::of(tenant_id, order) {
                 inbox::erase(db, &key)?;
             }
-            audit(db, tenant_id, &order.order_id, reason, now)?;
+            record_in_audit_log(db, tenant_id, &order.order_id, reason, now)?;
         }
-        Ok(if orders.is_empty() {
-            Err(EraseError::Unknown)
-        } else {
-            Ok(orders.len())
-        })
+
+        if orders.is_empty() {
+            return Ok(Err(EraseError::Unknown));
+        }
+        Ok(Ok(orders.len()))
     })?
 }
 
-/// The decision in the audit log.
-const ERASE: &str = "erase";
+/// Whether a text that identifies a customer is an email address, and not an opaque id.
+fn is_email_address(customer: &str) -> bool {
+    customer.contains('@')
+}
 
-const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
-
-fn find(db: &mut Db, tenant_id: &TenantId, target: Target<'_>) -> Result<Vec<OrderId>, DbError> {
-    let customer = match target {
-        Target::Order(order_id) => return Ok(vec![order_id.clone()]),
-        Target::Customer(customer) => customer,
-    };
-    // `order_names` also holds names and numbers, which must not match, so only email addresses are
-    // looked up there. Some shops use the address as the customer id.
-    let addresses = if customer.contains('@') {
+/// The ids of a customer's orders. `customer` is the shop's customer id, or an email address.
+fn orders_of_customer(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    customer: &str,
+) -> Result<Vec<OrderId>, DbError> {
+    let addresses = if is_email_address(customer) {
         email::spellings(customer)
     } else {
         BTreeSet::new()
     };
     let mut found = BTreeSet::new();
-    for id in addresses.iter().map(String::as_str).chain([customer]) {
+
+    // Some shops use the email address as the customer id, so each spelling is tried as an id too.
+    let customer_ids = addresses.iter().map(String::as_str).chain([customer]);
+    for customer_id in customer_ids {
         found.extend(on_db!(&mut *db, conn => orders::table
             .filter(orders::tenant_id.eq(tenant_id))
-            .filter(orders::customer_id.eq(id))
+            .filter(orders::customer_id.eq(customer_id))
             .select(orders::order_id)
             .load::<OrderId>(conn))?);
     }
+
+    // Only email addresses are looked up in `order_names`. That table also holds names and order
+    // numbers, which a customer id must not match.
     for address in addresses {
         found.extend(on_db!(&mut *db, conn => order_names::table
             .filter(order_names::tenant_id.eq(tenant_id))
@@ -129,43 +151,49 @@ fn find(db: &mut Db, tenant_id: &TenantId, target: Target<'_>) -> Result<Vec<Ord
             .select(order_names::order_id)
             .load::<OrderId>(conn))?);
     }
+
     Ok(found.into_iter().collect())
 }
 
-/// Describes what is still pending for an order, if anything.
+/// Describes the work that still needs an order's personal data. `None` if the order can be erased.
 fn pending_work(
     db: &mut Db,
     tenant_id: &TenantId,
     order: &OrderRow,
 ) -> Result<Option<String>, DbError> {
     if order.has_open_rejection() {
-        return Ok(Some(
-            "the ERP rejected it, and no operator has resolved that yet".to_owned(),
-        ));
+        let why = "the ERP rejected it, and no operator has resolved that yet";
+        return Ok(Some(why.to_owned()));
     }
-    if is_in_progress(db, &OrderKey::of_issues(tenant_id, order))? {
+
+    if has_pending_event_or_open_issue(db, &OrderKey::of_issues(tenant_id, order))? {
         return Ok(Some(UNPROCESSED_EVENT.to_owned()));
     }
-    let open: Option<(String, State)> = on_db!(db, conn => outbox::table
+
+    let open_message: Option<(String, State)> = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
         .filter(outbox::state.eq_any(State::open()))
         .select((outbox::kind, outbox::state))
         .first(conn)
         .optional())?;
-    Ok(open.map(|(kind, state)| format!("its message '{kind}' is {state}")))
+    Ok(open_message.map(|(kind, state)| format!("its message '{kind}' is {state}")))
 }
 
-/// Whether an order has a pending event or an open issue.
-fn is_in_progress(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
-    Ok(events::first_pending(db, key)?.is_some()
-        || issues::of_order(db, key)?
-            .iter()
-            .any(|(_, state)| *state == issues::State::Open))
+/// Whether an order has a webhook event that the inbox has yet to process, or an open issue.
+fn has_pending_event_or_open_issue(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
+    if events::first_pending(db, key)?.is_some() {
+        return Ok(true);
+    }
+
+    let all = issues::of_order(db, key)?;
+    Ok(all
+        .iter()
+        .any(|(_, state)| *state == issues::IssueState::Open))
 }
 
-/// Removes personal data from the order, and marks it as erased so that no later update restores
-/// it.
+/// Removes personal data from the order, and marks the order as erased so that no later update
+/// restores the data.
 fn erase_content(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -173,6 +201,7 @@ fn erase_content(
     now: db::Timestamp,
 ) -> Result<(), DbError> {
     let kept = anonymize(order::whole(db, tenant_id, order)?);
+
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((
             orders::customer_id.eq(&kept.customer_id),
@@ -182,6 +211,7 @@ fn erase_content(
             orders::erased_at.eq(now),
         ))
         .execute(conn))?;
+
     order::replace_content(db, tenant_id, order, &kept)
 }
 
@@ -201,17 +231,16 @@ fn erase_shipments_and_refunds(
         };
         shipment::replace(db, &row, &kept, now)?;
     }
+
     for row in refund::of_order(db, tenant_id, &order.order_id)? {
         let refund: Refund = order::read(&row.document)?;
-        refund::replace(
-            db,
-            &row,
-            &Refund {
-                reason: None,
-                ..refund
-            },
-        )?;
+        let kept = Refund {
+            reason: None,
+            ..refund
+        };
+        refund::replace(db, &row, &kept)?;
     }
+
     Ok(())
 }
 
@@ -220,7 +249,7 @@ fn erase_shipments_and_refunds(
 fn anonymize(order: Order) -> Order {
     Order {
         // Some shops use the email address as the id.
-        customer_id: order.customer_id.filter(|id| !id.contains('@')),
+        customer_id: order.customer_id.filter(|id| !is_email_address(id)),
         customer: None,
         currency: order.currency,
         items: order.items.into_iter().map(anonymize_line).collect(),
@@ -243,7 +272,7 @@ fn anonymize(order: Order) -> Order {
     }
 }
 
-/// An attribute may be an engraved name.
+/// The line without its attributes, because an attribute may be an engraved name.
 fn anonymize_line(line: OrderLine) -> OrderLine {
     OrderLine {
         attributes: Vec::new(),
@@ -262,16 +291,16 @@ fn anonymize_line(line: OrderLine) -> OrderLine {
     }
 }
 
-/// A discount code may be personal.
-fn anonymize_discount(
-    Discount {
+/// The discount without its code, because a code may be personal.
+fn anonymize_discount(discount: Discount) -> Discount {
+    let Discount {
         code: _,
         kind,
         amount,
         tax_amount,
         applies_to,
-    }: Discount,
-) -> Discount {
+    } = discount;
+
     Discount {
         code: None,
         kind,
@@ -281,7 +310,8 @@ fn anonymize_discount(
     }
 }
 
-/// Accounting needs every field.
+/// The payment unchanged, because accounting needs all of it. The fields are listed so that a new
+/// one does not compile until somebody has decided whether it is personal.
 fn anonymize_payment(payment: OrderPayment) -> OrderPayment {
     let OrderPayment {
         method,
@@ -290,6 +320,7 @@ fn anonymize_payment(payment: OrderPayment) -> OrderPayment {
         amount,
         hold_until_paid,
     } = payment;
+
     OrderPayment {
         method,
         status,
@@ -299,7 +330,7 @@ fn anonymize_payment(payment: OrderPayment) -> OrderPayment {
     }
 }
 
-/// The tax depends on the country.
+/// The address with nothing but its country, which is kept because the tax depends on it.
 fn country_only(address: Address) -> Address {
     Address {
         country: address.country,
@@ -314,47 +345,69 @@ fn country_only(address: Address) -> Address {
     }
 }
 
-/// Removes message payloads, remote error messages and operators' reasons, any of which may name
-/// the customer. Times and outcomes are kept.
-fn erase_free_text(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<(), DbError> {
+/// Removes the content of the order's messages, and the error texts of their attempts. Both may
+/// name the customer. Times and outcomes are kept.
+fn erase_messages(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<(), DbError> {
     let enqueued: Vec<(String, String, db::Timestamp)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
         .select((outbox::message_id, outbox::kind, outbox::created_at))
         .load(conn))?;
+
     for (message_id, kind, created_at) in enqueued {
-        // The payload of a kind that only a newer version knows cannot be rebuilt.
-        let payload = Kind::from_text(&kind).map_or_else(
-            || "{}".to_owned(),
-            |kind| messages::payload(kind, &order.order_id, &order.reference, created_at, &[]),
-        );
+        let payload_without_content = match Kind::from_text(&kind) {
+            Some(kind) => {
+                messages::payload(kind, &order.order_id, &order.reference, created_at, &[])
+            }
+            // The payload of a kind that only a newer version knows cannot be rebuilt.
+            None => "{}".to_owned(),
+        };
         on_db!(&mut *db, conn => diesel::update(outbox::table.find((tenant_id, &message_id)))
-            .set(outbox::payload.eq(payload))
+            .set(outbox::payload.eq(payload_without_content))
             .execute(conn))?;
+
         on_db!(&mut *db, conn => diesel::update(attempts::table
             .filter(attempts::tenant_id.eq(tenant_id))
             .filter(attempts::message_id.eq(&message_id)))
             .set(attempts::detail.eq(None::<String>))
             .execute(conn))?;
     }
-    let of_order = operations::table
+
+    Ok(())
+}
+
+/// Removes from the audit log the reasons that operators gave for their decisions about the order,
+/// because a reason may name the customer.
+fn erase_reasons_of_operators(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<(), DbError> {
+    // The decisions about one of the order's operations.
+    let operations_of_order = operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(&order.order_id))
         .select(operations::operation_id);
-    let decisions = || interventions::table.filter(interventions::tenant_id.eq(tenant_id));
-    on_db!(&mut *db, conn => diesel::update(decisions().filter(interventions::target_operation_id.eq_any(of_order)))
+    on_db!(&mut *db, conn => diesel::update(interventions::table
+        .filter(interventions::tenant_id.eq(tenant_id))
+        .filter(interventions::target_operation_id.eq_any(operations_of_order)))
         .set(interventions::reason.eq(None::<String>))
         .execute(conn))?;
-    on_db!(db, conn => diesel::update(decisions()
+
+    // The decisions about the order itself. The reason for an earlier erasure is kept.
+    on_db!(db, conn => diesel::update(interventions::table
+        .filter(interventions::tenant_id.eq(tenant_id))
         .filter(interventions::target_operation_id.eq(&order.order_id))
         .filter(interventions::decision.ne(ERASE)))
         .set(interventions::reason.eq(None::<String>))
         .execute(conn))?;
+
     Ok(())
 }
 
-/// Writes the audit log entry. Its target is the order, whose operations may have been deleted.
-fn audit(
+/// Records the erasure in the audit log. The entry's target is the order and not an operation,
+/// because the order's operations may have been deleted.
+fn record_in_audit_log(
     db: &mut Db,
     tenant_id: &TenantId,
     order_id: &OrderId,

@@ -25,7 +25,7 @@ use crate::store::shipment::{self, Shipment};
 
 /// An event in an order's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
+pub struct HistoryEvent {
     /// When it happened. For an attempt, when it started.
     pub at: db::Timestamp,
     /// The related operation. For a decision, the operation that was resolved or retried.
@@ -34,7 +34,7 @@ pub struct Event {
     pub data: EventData,
 }
 
-/// The type and details of an [`Event`].
+/// The type and details of a [`HistoryEvent`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventData {
     /// A command that concerned the order. One that recorded a payment, refund, shipment, email or
@@ -109,7 +109,7 @@ pub fn of_order(
     db: &mut Db,
     tenant_id: &TenantId,
     order_id: &OrderId,
-) -> Result<Option<Vec<Event>>, DbError> {
+) -> Result<Option<Vec<HistoryEvent>>, DbError> {
     db.snapshot(|db| {
         let order = orders::table.find((tenant_id, order_id));
         let order_exists: bool =
@@ -117,32 +117,43 @@ pub fn of_order(
         if !order_exists {
             return Ok(None);
         }
+
         let commands = commands(db, tenant_id, order_id)?;
         let operation_ids: Vec<String> = commands
             .iter()
-            .map(|event| event.operation_id.clone())
+            .map(|command| command.operation_id.clone())
             .collect();
         let decisions = audit_log::about(db, tenant_id, &operation_ids)?;
-        let mut covered: HashSet<String> = decisions
-            .iter()
-            .map(|(_, decision)| decision.decision_id.clone())
-            .collect();
+
         let mut events = payments(db, tenant_id, order_id)?;
         events.extend(refunds(db, tenant_id, order_id)?);
         events.extend(shipments(db, tenant_id, order_id)?);
         events.extend(mails(db, tenant_id, &operation_ids)?);
-        covered.extend(events.iter().map(|event| event.operation_id.clone()));
-        events.extend(
-            commands
-                .into_iter()
-                .filter(|command| !covered.contains(&command.operation_id)),
-        );
-        events.extend(decisions.into_iter().map(|(operation_id, decision)| Event {
-            at: decision.at,
-            operation_id,
-            data: EventData::Decision(decision),
-        }));
+
+        // A command that has recorded one of those events, or a decision, is shown only as what it
+        // has recorded. The id of a decision is the id of the operation that made it.
+        let mut already_shown = HashSet::new();
+        for event in &events {
+            already_shown.insert(event.operation_id.clone());
+        }
+        for (_, decision) in &decisions {
+            already_shown.insert(decision.decision_id.clone());
+        }
+        for command in commands {
+            if !already_shown.contains(&command.operation_id) {
+                events.push(command);
+            }
+        }
+
+        for (operation_id, decision) in decisions {
+            events.push(HistoryEvent {
+                at: decision.at,
+                operation_id,
+                data: EventData::Decision(decision),
+            });
+        }
         events.extend(attempts(db, tenant_id, &operation_ids)?);
+
         // The sort is stable, so a cause stays ahead of an effect with the same timestamp.
         events.sort_by_key(|event| event.at);
         Ok(Some(events))
@@ -153,8 +164,13 @@ pub fn of_order(
 /// number.
 const MAX_EVENTS: i64 = 500;
 
-fn commands(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
-    let rows: Vec<(
+/// The order's newest commands whose key retention has not ended, oldest first.
+fn commands(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<HistoryEvent>, DbError> {
+    let newest_first: Vec<(
         db::Timestamp,
         String,
         String,
@@ -176,77 +192,92 @@ fn commands(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec
             operations::error,
         ))
         .load(conn))?;
-    let event = |(at, operation_id, name, client_id, status, error)| Event {
-        at,
-        operation_id,
-        data: EventData::Command {
-            name,
-            client_id,
-            status,
-            error,
-        },
-    };
-    Ok(rows.into_iter().rev().map(event).collect())
+
+    let mut events = Vec::new();
+    for (at, operation_id, name, client_id, status, error) in newest_first.into_iter().rev() {
+        events.push(HistoryEvent {
+            at,
+            operation_id,
+            data: EventData::Command {
+                name,
+                client_id,
+                status,
+                error,
+            },
+        });
+    }
+    Ok(events)
 }
 
-fn payments(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
-    let rows: Vec<PaymentRow> = on_db!(db, conn => payments::table
+/// The order's newest payments, oldest first.
+fn payments(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<HistoryEvent>, DbError> {
+    let newest_first: Vec<PaymentRow> = on_db!(db, conn => payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
         .order(payments::payment_id.desc())
         .limit(MAX_EVENTS)
         .select(PaymentRow::as_select())
         .load(conn))?;
-    let event = |row: PaymentRow| {
-        let payment = order::read(&row.document)?;
-        let data = EventData::Payment {
-            payment_id: row.payment_id,
-            client_id: row.client_id,
-            payment,
-        };
-        Ok(Event {
+
+    let mut events = Vec::new();
+    for row in newest_first.into_iter().rev() {
+        events.push(HistoryEvent {
             at: row.created_at,
             operation_id: row.operation_id,
-            data,
-        })
-    };
-    rows.into_iter().rev().map(event).collect()
+            data: EventData::Payment {
+                payment_id: row.payment_id,
+                client_id: row.client_id,
+                payment: order::read(&row.document)?,
+            },
+        });
+    }
+    Ok(events)
 }
 
-fn refunds(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
-    let rows = refund::of_order(db, tenant_id, order_id)?.into_iter();
-    rows.map(|row| {
-        let refund = order::read(&row.document)?;
-        let data = EventData::Refund {
-            refund_id: row.refund_id,
-            client_id: row.client_id,
-            refund,
-        };
-        Ok(Event {
+/// All refunds of the order.
+fn refunds(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<HistoryEvent>, DbError> {
+    let mut events = Vec::new();
+    for row in refund::of_order(db, tenant_id, order_id)? {
+        events.push(HistoryEvent {
             at: row.created_at,
             operation_id: row.operation_id,
-            data,
-        })
-    })
-    .collect()
+            data: EventData::Refund {
+                refund_id: row.refund_id,
+                client_id: row.client_id,
+                refund: order::read(&row.document)?,
+            },
+        });
+    }
+    Ok(events)
 }
 
-fn shipments(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Vec<Event>, DbError> {
-    let rows = shipment::of_orders(db, tenant_id, &[order_id])?.into_iter();
-    rows.map(|row| {
-        let shipment = order::read(&row.document)?;
-        let data = EventData::Shipment {
-            shipment_id: row.shipment_id,
-            client_id: row.client_id,
-            shipment,
-        };
-        Ok(Event {
+/// All shipments of the order.
+fn shipments(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<HistoryEvent>, DbError> {
+    let mut events = Vec::new();
+    for row in shipment::of_orders(db, tenant_id, &[order_id])? {
+        events.push(HistoryEvent {
             at: row.created_at,
             operation_id: row.operation_id,
-            data,
-        })
-    })
-    .collect()
+            data: EventData::Shipment {
+                shipment_id: row.shipment_id,
+                client_id: row.client_id,
+                shipment: order::read(&row.document)?,
+            },
+        });
+    }
+    Ok(events)
 }
 
 /// The emails that these operations queued. An email shares its id with its outbox message.
@@ -254,7 +285,7 @@ fn mails(
     db: &mut Db,
     tenant_id: &TenantId,
     operation_ids: &[String],
-) -> Result<Vec<Event>, DbError> {
+) -> Result<Vec<HistoryEvent>, DbError> {
     let rows: Vec<Message> = on_db!(db, conn => messages::table
         .inner_join(outbox::table.on(outbox::tenant_id
             .eq(messages::tenant_id)
@@ -264,58 +295,62 @@ fn mails(
         .order(messages::message_id)
         .select(Message::as_select())
         .load(conn))?;
-    let event = |row: Message| Event {
-        at: row.created_at,
-        operation_id: row.operation_id,
-        data: EventData::Mail {
-            message_id: row.message_id,
-            client_id: row.client_id,
-            template: row.template,
-            status: row.status,
-        },
-    };
-    Ok(rows.into_iter().map(event).collect())
+
+    let mut events = Vec::new();
+    for row in rows {
+        events.push(HistoryEvent {
+            at: row.created_at,
+            operation_id: row.operation_id,
+            data: EventData::Mail {
+                message_id: row.message_id,
+                client_id: row.client_id,
+                template: row.template,
+                status: row.status,
+            },
+        });
+    }
+    Ok(events)
 }
 
+/// The attempts to deliver the messages of these operations. A message of a kind that only a newer
+/// version knows is left out.
 fn attempts(
     db: &mut Db,
     tenant_id: &TenantId,
     operation_ids: &[String],
-) -> Result<Vec<Event>, DbError> {
-    let sent: Vec<(String, String, Kind)> = on_db!(&mut *db, conn => outbox::table
+) -> Result<Vec<HistoryEvent>, DbError> {
+    let queued: Vec<(String, String, Kind)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))
         .filter(outbox::kind.eq_any(Kind::known()))
         .select((outbox::message_id, outbox::operation_id, outbox::kind))
         .load(conn))?;
-    let message_ids: Vec<String> = sent
+    let message_ids: Vec<String> = queued
         .iter()
         .map(|(message_id, ..)| message_id.clone())
         .collect();
-    let attempts = attempt::of_messages(db, tenant_id, &message_ids)?;
-    let event = |attempt: attempt::Attempt| {
-        let (_, operation_id, kind) = sent
+
+    let mut events = Vec::new();
+    for attempt in attempt::of_messages(db, tenant_id, &message_ids)? {
+        // An attempt takes its operation and its kind from its message.
+        let message = queued
             .iter()
-            .find(|(message_id, ..)| *message_id == attempt.message_id)?;
-        let attempt::Attempt {
-            number,
-            ended_at,
-            outcome,
-            detail,
-            ..
-        } = attempt;
-        let data = EventData::Attempt {
-            kind: *kind,
-            number,
-            ended_at,
-            outcome,
-            detail,
+            .find(|(message_id, ..)| *message_id == attempt.message_id);
+        let Some((_, operation_id, kind)) = message else {
+            continue;
         };
-        Some(Event {
+
+        events.push(HistoryEvent {
             at: attempt.started_at,
             operation_id: operation_id.clone(),
-            data,
-        })
-    };
-    Ok(attempts.into_iter().filter_map(event).collect())
+            data: EventData::Attempt {
+                kind: *kind,
+                number: attempt.number,
+                ended_at: attempt.ended_at,
+                outcome: attempt.outcome,
+                detail: attempt.detail,
+            },
+        });
+    }
+    Ok(events)
 }

@@ -1,38 +1,90 @@
 //! Loads an order's [`Ledger`] from its rows, and from what operators have booked by hand.
 
+use std::collections::BTreeSet;
+
 use model::ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, StoredLedger};
 use model::order::Order;
 
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{self, Issue, IssueCode, State};
+use crate::issues::{self, Issue, IssueCode, IssueState};
 use crate::money::exact;
 use crate::store::order::{self, FIRST_VERSION, OrderRow};
-use crate::store::refund::{self, Refund};
+use crate::store::refund::{self, Refund, RefundRow};
 use crate::store::shipment::{self, Shipment};
 use crate::store::shop::OrderKey;
 
-/// Loads the ledger. This takes several queries, so the caller should hold the order's lock or a
-/// snapshot.
+/// Loads an order's whole ledger. This takes several queries, so the caller should hold the order's
+/// lock or a database snapshot.
 pub fn load(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Ledger, DbError> {
     let order = order::whole(db, tenant_id, row)?;
+
+    // An order whose fulfilment is still open has no shipments, which saves a query.
     let shipments = if row.fulfilment == Fulfilment::Open {
         Vec::new()
     } else {
         shipment::read(&shipment::of_orders(db, tenant_id, &[&row.order_id])?)?
     };
+
     rebuild(db, tenant_id, row, order, shipments)
 }
 
-/// Loads the state and the balance, for lists. The lines and shipments of an order can be megabytes.
+/// Like [`load`], by the order's id. `None` if the order does not exist.
+pub fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<Ledger>, DbError> {
+    let Some(row) = order::find(db, tenant_id, order_id)? else {
+        return Ok(None);
+    };
+
+    Ok(Some(load(db, tenant_id, &row)?))
+}
+
+/// Loads a ledger without its lines and shipments, which can be megabytes. That is enough for the
+/// state and the balance, which lists show.
 pub fn load_without_goods(
     db: &mut Db,
     tenant_id: &TenantId,
     row: &OrderRow,
 ) -> Result<Ledger, DbError> {
-    rebuild(db, tenant_id, row, order::read(&row.document)?, Vec::new())
+    let order_without_lines = order::read(&row.document)?;
+    rebuild(db, tenant_id, row, order_without_lines, Vec::new())
 }
 
+/// Loads a consistent ledger without a lock. `None` if the order does not exist, or if nothing has
+/// happened to it since it was created.
+///
+/// Loading takes several queries, and the order may change between them. So the order's version is
+/// read again afterwards, and the loading is repeated until the version has stayed the same.
+pub fn load_if_changed(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<Ledger>, DbError> {
+    let mut last_load = None;
+
+    loop {
+        let Some(row) = order::find(db, tenant_id, order_id)? else {
+            return Ok(None);
+        };
+        if row.version <= FIRST_VERSION {
+            return Ok(None);
+        }
+
+        if let Some((loaded_version, ledger)) = last_load
+            && loaded_version == row.version
+        {
+            return Ok(Some(ledger));
+        }
+
+        last_load = Some((row.version, load(db, tenant_id, &row)?));
+    }
+}
+
+/// Builds a ledger from an order's row, content and shipments. It loads the refunds, and adds the
+/// money that was booked by hand.
 fn rebuild(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -41,146 +93,151 @@ fn rebuild(
     shipments: Vec<Shipment>,
 ) -> Result<Ledger, DbError> {
     let (paid, refunded) = row.paid_and_refunded()?;
-    let lowered_lines = serde_json::from_str(row.lowered_lines.as_deref().unwrap_or("[]"))
-        .map_err(|_| {
-            DbError::Bug(format!(
-                "the lowered lines of order {} cannot be read",
-                row.order_id
-            ))
-        })?;
-    let mut stored = StoredLedger {
+    let closed = closed_issues(db, tenant_id, row)?;
+
+    // Most orders have no refunds, and the sum in the row saves them a query.
+    let refunds = if refunded.is_zero() {
+        LoadedRefunds::default()
+    } else {
+        load_refunds(db, tenant_id, row, &closed)?
+    };
+
+    let mut ledger = Ledger::from_stored(StoredLedger {
         order,
-        refunds: Vec::new(),
-        shipments,
-        lowered_lines,
         state: row.state(),
         paid,
+        refunds: refunds.with_split,
+        lowered_lines: read_lowered_lines(row)?,
+        shipments,
         returns: row.returned.as_deref().map(order::read).transpose()?,
         fulfilment: row.fulfilment,
         awaits_payment: row.held,
         on_hold: row.on_hold,
         accepted_unpaid: row.accepted_unpaid.as_deref().and_then(exact),
         was_paid_in_full: row.was_paid_in_full,
-    };
-    let closed = closed_issues(db, tenant_id, row)?;
-    let mut without_split = Vec::new();
-    if !refunded.is_zero() {
-        (stored.refunds, without_split) = load_refunds(db, tenant_id, row, &closed)?;
-    }
-    let mut ledger = Ledger::from_stored(stored);
-    ledger.add_refunds_without_split(without_split);
+    });
+    ledger.add_refunds_without_split(refunds.without_split);
     count_booked_by_hand(&mut ledger, &closed);
+
     Ok(ledger)
 }
 
-/// Like [`load`], by the order's id.
-pub fn find(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    order_id: &OrderId,
-) -> Result<Option<Ledger>, DbError> {
-    order::find(db, tenant_id, order_id)?
-        .map(|row| load(db, tenant_id, &row))
-        .transpose()
+/// The ids of the lines that edits have reduced after the payment. The row has them as a JSON
+/// array.
+fn read_lowered_lines(row: &OrderRow) -> Result<BTreeSet<String>, DbError> {
+    let Some(json) = &row.lowered_lines else {
+        return Ok(BTreeSet::new());
+    };
+
+    serde_json::from_str(json).map_err(|_| {
+        DbError::Bug(format!(
+            "the lowered lines of order {} cannot be read",
+            row.order_id
+        ))
+    })
 }
 
-/// Loads a consistent ledger without a lock. `None` if nothing has happened to the order yet.
-pub fn load_if_changed(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    order_id: &OrderId,
-) -> Result<Option<Ledger>, DbError> {
-    let mut loaded = None;
-    while let Some(row) =
-        order::find(db, tenant_id, order_id)?.filter(|row| row.version > FIRST_VERSION)
-    {
-        match loaded {
-            Some((version, ledger)) if version == row.version => return Ok(Some(ledger)),
-            _ => loaded = Some((row.version, load(db, tenant_id, &row)?)),
-        }
-    }
-    Ok(None)
-}
-
+/// The order's issues that an operator has closed. None are loaded for an order that does not come
+/// from a shop, because only a shop's money can be booked by hand.
 fn closed_issues(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Vec<Issue>, DbError> {
     let Some(key) = OrderKey::of(tenant_id, row) else {
         return Ok(Vec::new());
     };
-    let all = issues::of_order(db, &key)?.into_iter();
-    Ok(all
-        .filter(|(_, state)| *state == State::Closed)
+
+    let closed = issues::of_order(db, &key)?
+        .into_iter()
+        .filter(|(_, state)| *state == IssueState::Closed)
         .map(|(issue, _)| issue)
-        .collect())
+        .collect();
+    Ok(closed)
 }
 
-/// A refund that a version before 0.3 has stored, with its id.
-type RefundWithoutSplit = (Option<String>, Refund);
+/// An order's stored refunds.
+#[derive(Default)]
+struct LoadedRefunds {
+    /// The refunds whose split into credit, repayment and waived money is stored.
+    with_split: Vec<RefundEntry>,
+    /// The refunds that a version before 0.3 has stored, each with its id. The ledger splits them.
+    without_split: Vec<(Option<String>, Refund)>,
+}
 
+/// Loads the order's refunds, except those that were deleted by hand. `closed` are the order's
+/// closed issues.
 fn load_refunds(
     db: &mut Db,
     tenant_id: &TenantId,
     row: &OrderRow,
     closed: &[Issue],
-) -> Result<(Vec<RefundEntry>, Vec<RefundWithoutSplit>), DbError> {
-    let is_deleted_by_hand = |refund_id: &str| {
-        let deleted = Issue::refund_deleted(
-            &row.channel,
-            row.external_order_id.as_deref().unwrap_or_default(),
-            refund_id,
-        );
-        closed.iter().any(|issue| issue.is(&deleted))
-    };
-    let mut with_split = Vec::new();
-    let mut without_split = Vec::new();
+) -> Result<LoadedRefunds, DbError> {
+    let mut refunds = LoadedRefunds::default();
+
     for stored in refund::of_order(db, tenant_id, &row.order_id)? {
-        if stored
-            .external_refund_id
-            .as_deref()
-            .is_some_and(is_deleted_by_hand)
-        {
+        if was_deleted_by_hand(&stored, row, closed) {
             continue;
         }
+
         let id = Some(stored.refund_id);
         let refund = order::read(&stored.document)?;
         match &stored.split {
-            Some(split) => with_split.push(RefundEntry {
-                id,
-                refund,
-                split: order::read(split)?,
-            }),
-            None => without_split.push((id, refund)),
+            Some(split) => {
+                let split = order::read(split)?;
+                refunds.with_split.push(RefundEntry { id, refund, split });
+            }
+            None => refunds.without_split.push((id, refund)),
         }
     }
-    Ok((with_split, without_split))
+
+    Ok(refunds)
 }
 
-/// By closing these issues, an operator has said that their money is booked in the ERP.
+/// Whether the shop has deleted this refund, and an operator has closed the issue about that. By
+/// closing it, the operator has said that the refund is undone in the ERP.
+fn was_deleted_by_hand(refund: &RefundRow, order: &OrderRow, closed: &[Issue]) -> bool {
+    let Some(external_refund_id) = &refund.external_refund_id else {
+        return false;
+    };
+
+    let external_order_id = order.external_order_id.as_deref().unwrap_or_default();
+    let deletion = Issue::refund_deleted(&order.channel, external_order_id, external_refund_id);
+    closed.iter().any(|issue| issue.is(&deletion))
+}
+
+/// Adds to the ledger the money that was booked by hand.
+///
+/// A shop's payment or refund that the service cannot record becomes an issue. By closing that
+/// issue, an operator says that the money is booked in the ERP. `closed` are the closed issues.
 pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
-    let mut bookings = Vec::new();
-    for Issue { code, params, .. } in closed {
-        let is_same_currency = params.currency.as_ref() == Some(&ledger.order().currency);
-        let Some(amount) = params
-            .amount
-            .as_deref()
-            .and_then(exact)
-            .filter(|_| is_same_currency)
-        else {
-            continue;
-        };
-        match code {
-            IssueCode::PaymentMismatch | IssueCode::PaymentNotSent => {
-                let paid_at = params.paid_at;
-                bookings.push(BookedByHand::Payment { amount, paid_at });
-            }
-            IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent => {
-                if params.before_payment {
-                    bookings.push(BookedByHand::RefundBeforePayment(amount));
-                } else {
-                    bookings.push(BookedByHand::Refund(amount));
-                }
-            }
-            _ => {}
-        }
-    }
+    let currency = &ledger.order().currency;
+    let bookings: Vec<BookedByHand> = closed
+        .iter()
+        .filter_map(|issue| booking_of(issue, currency))
+        .collect();
+
     ledger.add_booked_by_hand(bookings);
+}
+
+/// The payment or refund that a closed issue stands for. `None` if the issue is about something
+/// else, or has no amount in the order's `currency`.
+fn booking_of(closed: &Issue, currency: &str) -> Option<BookedByHand> {
+    let params = &closed.params;
+    if params.currency.as_deref() != Some(currency) {
+        return None;
+    }
+
+    let amount = exact(params.amount.as_deref()?)?;
+
+    if closed.code.is_unrecorded_payment() {
+        let paid_at = params.paid_at;
+        return Some(BookedByHand::Payment { amount, paid_at });
+    }
+
+    if !closed.code.is_unrecorded_refund() {
+        return None;
+    }
+
+    if params.before_payment {
+        Some(BookedByHand::RefundBeforePayment(amount))
+    } else {
+        Some(BookedByHand::Refund(amount))
+    }
 }

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use diesel::dsl::exists;
 use diesel::prelude::*;
 use model::ledger::Ledger;
-use model::order::diff;
+use model::order::diff::{self, OrderChange};
 
 use crate::connectors::{Content, MessageType, Notice, RefundNotice, ShopMessage};
 use crate::db::schema::{attempts, claims, operations, outbox};
@@ -24,11 +25,11 @@ use crate::store::refund::RefundRow;
 use crate::store::{payment, shop};
 use crate::{json, on_db};
 
-/// How long a resent order waits for its fetch from the shop.
+/// How long the repeated export of an order waits for the order to be fetched from the shop.
 const FETCH_HEAD_START: Duration = Duration::from_secs(15);
 
-/// Notifies the shop that sold the order. Returns `false` and writes nothing if the shop has no
-/// connection, or has reused the order's id for another order.
+/// Queues a notification for the shop that sold the order. Returns `false`, and writes nothing, if
+/// that shop cannot be notified.
 pub fn notify_shop(
     db: &mut Db,
     cause: Cause<'_>,
@@ -38,17 +39,25 @@ pub fn notify_shop(
     let Some(shop) = Destination::shop(&order.channel) else {
         return Ok(false);
     };
-    if connection::find(db, cause.tenant_id, shop)?
-        .is_none_or(|connection| connection.kind == NO_ERP)
-        || issues::exists_for(db, cause.tenant_id, order, IssueCode::OrderIdReused)?
-    {
+
+    let connection = connection::find(db, cause.tenant_id, shop)?;
+    let is_connected = connection.is_some_and(|connection| connection.kind != NO_ERP);
+    if !is_connected {
         return Ok(false);
     }
+
+    // If the shop has given this order's id to another order, the notification would change that
+    // one.
+    if issues::exists_for(db, cause.tenant_id, order, IssueCode::OrderIdReused)? {
+        return Ok(false);
+    }
+
     enqueue_shop_notification(db, cause, shop, order, message)?;
     Ok(true)
 }
 
-/// Tells the shop of a cancellation that did not come from it. Returns whether a message was queued.
+/// Tells the shop of a cancellation that did not come from the shop. Returns whether a message was
+/// queued.
 pub fn announce_cancellation(
     db: &mut Db,
     cause: Cause<'_>,
@@ -60,10 +69,11 @@ pub fn announce_cancellation(
     notify_shop(db, cause, order, &message)
 }
 
-/// Withdraws the pending notification of a cancellation, which would cancel a reopened order in the
-/// shop again.
+/// Withdraws the message of [`announce_cancellation`] if it is still waiting or a dead letter, and
+/// completes its operation. That message would cancel a reopened order in the shop again.
 pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), DbError> {
     let tenant_id = &tx.request.tenant_id;
+
     let operation_ids: Vec<String> = on_db!(&mut *tx.db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
@@ -72,6 +82,7 @@ pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), Db
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
         .get_results(conn))?;
+
     operation::update(
         tx.db,
         tenant_id,
@@ -83,139 +94,32 @@ pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), Db
     )
 }
 
-/// Whether it is certain that the ERP never got the order. Without its messages, which expire,
-/// that is not.
+/// Whether it is certain that the ERP never got the order, because each of its exports was
+/// withdrawn or rejected.
 pub fn was_never_exported(
     db: &mut Db,
     tenant_id: &TenantId,
     order: &OrderRow,
 ) -> Result<bool, DbError> {
-    let states = states(db, tenant_id, order, &Kind::exports())?;
-    Ok(order.erp_reference.is_none()
-        && !states.is_empty()
-        && states
-            .iter()
-            .all(|state| matches!(state, State::Withdrawn | State::Rejected)))
-}
+    let export_states = states_of_messages(db, tenant_id, order, &Kind::exports())?;
 
-/// Where an order's messages to the ERP stood when its sale was read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Backlog {
-    /// All had ended.
-    Empty,
-    /// A dead letter about money is open. It may wait for weeks, and changes nothing meanwhile.
-    DeadLetter,
-    /// The sale may have been read before or during a change.
-    Pending,
-}
-
-/// The backlog of an order whose sale was requested at `read_at`.
-pub fn backlog(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    order: &OrderRow,
-    read_at: Timestamp,
-) -> Result<Backlog, DbError> {
-    let ended_since = attempts::table
-        .filter(attempts::tenant_id.eq(outbox::tenant_id))
-        .filter(attempts::message_id.eq(outbox::message_id))
-        .filter(attempts::ended_at.gt(read_at));
-    let messages: Vec<(Kind, State)> = on_db!(db, conn => outbox::table
-        .filter(outbox::tenant_id.eq(tenant_id))
-        .filter(outbox::order_id.eq(&order.order_id))
-        .filter(outbox::kind.eq_any(MessageType::TEXTS))
-        .filter(outbox::state.eq_any(State::open()).or(diesel::dsl::exists(ended_since)))
-        .select((outbox::kind, outbox::state))
-        .load(conn))?;
-    let is_pending = |(kind, state): &(Kind, State)| {
-        *state != State::DeadLetter
-            || matches!(
-                kind,
-                Kind::Erp(MessageType::OrderReopened | MessageType::OrderAmended)
-            )
-    };
-    Ok(
-        if order.updated_at > read_at || messages.iter().any(is_pending) {
-            Backlog::Pending
-        } else if messages.is_empty() {
-            Backlog::Empty
-        } else {
-            Backlog::DeadLetter
-        },
-    )
-}
-
-/// Withdraws the message of a refund that the ERP certainly does not have, so that no retry books
-/// it. Returns whether there was one.
-pub fn withdraw_unsent_refund(tx: &mut Tx<'_>, refund: &RefundRow) -> Result<bool, DbError> {
-    let operation_ids: Vec<String> = on_db!(&mut *tx.db, conn => diesel::update(outbox::table
-        .filter(outbox::tenant_id.eq(&refund.tenant_id))
-        .filter(outbox::order_id.eq(&refund.order_id))
-        .filter(outbox::kind.eq(Kind::Erp(MessageType::RefundCreated)))
-        .filter(outbox::payload.like(format!(r#"%"refund":{{"refundId":"{}"%"#, refund.refund_id)))
-        .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter]))
-        .filter(outbox::last_outcome.is_null().or(outbox::last_outcome.ne(Outcome::Conflict)))
-        .filter(outbox::unknown_since.is_null()))
-        .set(outbox::state.eq(State::Withdrawn))
-        .returning(outbox::operation_id)
-        .get_results(conn))?;
-    operation::update(
-        tx.db,
-        &refund.tenant_id,
-        &operation_ids,
-        operation::Status::Succeeded,
-        None,
-        tx.request.retention,
-        tx.now,
-    )?;
-    make_next_due(
-        tx.db,
-        &refund.tenant_id,
-        Destination::Refunds,
-        &[&refund.order_id],
-        tx.now,
-    )?;
-    Ok(!operation_ids.is_empty())
-}
-
-/// Queues the payments and refunds of a reopened order behind its export. Their first messages were
-/// withdrawn with the order, and those operations are final.
-pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<(), DbError> {
-    let order = ledger.order();
-    let payments = payment::of_order(tx.db, &tx.request.tenant_id, &row.order_id)?;
-    let mut enqueue = |notice: Notice<'_>| {
-        let operation_id = new_operation_id();
-        let cause = Cause {
-            operation_id: &operation_id,
-            ..cause(tx)
-        };
-        begin_operation(tx.db, cause, &row.order_id, &tx.request.client_id)?;
-        enqueue_notice(tx.db, cause, row, notice)
-    };
-    for (count, stored) in (1..).zip(&payments) {
-        let ends_wait =
-            count == payments.len() && order.waits_for_payment() && !ledger.awaits_payment();
-        let payment = &crate::store::order::read(&stored.document)?;
-        enqueue(Notice::PaymentReceived {
-            payment_id: &stored.payment_id,
-            payment,
-            released_order: ends_wait.then_some(order),
-        })?;
+    // Only an ERP that has the order can have given it a number.
+    if order.erp_reference.is_some() {
+        return Ok(false);
     }
-    for (index, refund) in ledger.refunds().iter().enumerate() {
-        if let Some(refund_id) = &refund.id {
-            enqueue(Notice::RefundCreated(RefundNotice {
-                refund_id,
-                refund,
-                earlier: &ledger.refunds()[..index],
-                order,
-            }))?;
-        }
+
+    // Old messages are deleted, so the absence of an export proves nothing.
+    if export_states.is_empty() {
+        return Ok(false);
     }
-    Ok(())
+
+    Ok(export_states
+        .iter()
+        .all(|state| matches!(state, State::Withdrawn | State::Rejected)))
 }
 
-fn states(
+/// The state of each of the order's messages that is of one of these kinds.
+fn states_of_messages(
     db: &mut Db,
     tenant_id: &TenantId,
     order: &OrderRow,
@@ -229,9 +133,168 @@ fn states(
         .load(conn))?)
 }
 
-/// Has the shop's order fetched before the export that this command has queued. Some corrections,
-/// such as a product's new SKU, cause no webhook. If the order has changed, the inbox replaces the
-/// export; if the shop does not respond, it is sent as it is.
+/// Where an order's messages to the ERP stood when its sale was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErpBacklog {
+    /// All messages had ended, so the sale should match the order.
+    Empty,
+    /// Only dead letters are open, such as that of a payment. They may wait for weeks and change
+    /// nothing meanwhile, so the rest of the sale can be compared.
+    DeadLetter,
+    /// The sale may have been read before or during a change, so it cannot be compared.
+    Pending,
+}
+
+/// Whether the sale that was requested from the ERP at `read_at` can be expected to reflect all of
+/// the order's messages.
+pub fn backlog(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    read_at: Timestamp,
+) -> Result<ErpBacklog, DbError> {
+    // The messages that the sale may lack: the open ones, and those with an attempt after the read.
+    let attempts_ended_after_read = attempts::table
+        .filter(attempts::tenant_id.eq(outbox::tenant_id))
+        .filter(attempts::message_id.eq(outbox::message_id))
+        .filter(attempts::ended_at.gt(read_at));
+    let messages: Vec<(Kind, State)> = on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::order_id.eq(&order.order_id))
+        .filter(outbox::kind.eq_any(MessageType::TEXTS))
+        .filter(outbox::state.eq_any(State::open()).or(exists(attempts_ended_after_read)))
+        .select((outbox::kind, outbox::state))
+        .load(conn))?;
+
+    let order_changed_after_read = order.updated_at > read_at;
+    if order_changed_after_read {
+        return Ok(ErpBacklog::Pending);
+    }
+
+    if messages.is_empty() {
+        return Ok(ErpBacklog::Empty);
+    }
+
+    // A failed reopening or amendment may have left the sale half changed, so its dead letter
+    // counts like a message that is still on its way.
+    for (kind, state) in messages {
+        let rewrites_sale = matches!(
+            kind,
+            Kind::Erp(MessageType::OrderReopened | MessageType::OrderAmended)
+        );
+        if state != State::DeadLetter || rewrites_sale {
+            return Ok(ErpBacklog::Pending);
+        }
+    }
+
+    Ok(ErpBacklog::DeadLetter)
+}
+
+/// Withdraws the message of a refund if the ERP certainly does not have that refund, so that no
+/// retry books it. Returns whether a message was withdrawn.
+pub fn withdraw_unsent_refund(tx: &mut Tx<'_>, refund: &RefundRow) -> Result<bool, DbError> {
+    let names_this_refund = format!(r#"%"refund":{{"refundId":"{}"%"#, refund.refund_id);
+
+    // The ERP may have the refund if an attempt is running, has met a conflict, or has an unknown
+    // outcome. The last three filters exclude those cases.
+    let operation_ids: Vec<String> = on_db!(&mut *tx.db, conn => diesel::update(outbox::table
+        .filter(outbox::tenant_id.eq(&refund.tenant_id))
+        .filter(outbox::order_id.eq(&refund.order_id))
+        .filter(outbox::kind.eq(Kind::Erp(MessageType::RefundCreated)))
+        .filter(outbox::payload.like(&names_this_refund))
+        .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter]))
+        .filter(outbox::last_outcome.is_null().or(outbox::last_outcome.ne(Outcome::Conflict)))
+        .filter(outbox::unknown_since.is_null()))
+        .set(outbox::state.eq(State::Withdrawn))
+        .returning(outbox::operation_id)
+        .get_results(conn))?;
+
+    operation::update(
+        tx.db,
+        &refund.tenant_id,
+        &operation_ids,
+        operation::Status::Succeeded,
+        None,
+        tx.request.retention,
+        tx.now,
+    )?;
+
+    // A later refund may have waited behind the withdrawn one.
+    make_next_due(
+        tx.db,
+        &refund.tenant_id,
+        Destination::Refunds,
+        &[&refund.order_id],
+        tx.now,
+    )?;
+
+    Ok(!operation_ids.is_empty())
+}
+
+/// Queues the payments and then the refunds of a reopened order again, behind its new export. Their
+/// first messages were withdrawn when the order was cancelled.
+pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<(), DbError> {
+    let order = ledger.order();
+
+    // An order that ships only after its payment is exported on hold. If its wait has ended since,
+    // the message of its last payment releases it.
+    let wait_has_ended = order.waits_for_payment() && !ledger.awaits_payment();
+
+    let payments = payment::of_order(tx.db, &tx.request.tenant_id, &row.order_id)?;
+    for (index, stored) in payments.iter().enumerate() {
+        let is_last_payment = index + 1 == payments.len();
+        let releases_order = is_last_payment && wait_has_ended;
+        let payment = crate::store::order::read(&stored.document)?;
+        let notice = Notice::PaymentReceived {
+            payment_id: &stored.payment_id,
+            payment: &payment,
+            released_order: releases_order.then_some(order),
+        };
+        enqueue_in_new_operation(tx, row, notice)?;
+    }
+
+    let refunds = ledger.refunds();
+    for (index, refund) in refunds.iter().enumerate() {
+        // A refund without an id was booked by hand, and is never sent.
+        let Some(refund_id) = &refund.id else {
+            continue;
+        };
+        let notice = Notice::RefundCreated(RefundNotice {
+            refund_id,
+            refund,
+            earlier: &refunds[..index],
+            order,
+        });
+        enqueue_in_new_operation(tx, row, notice)?;
+    }
+
+    Ok(())
+}
+
+/// Queues a message to the ERP under an operation of its own. A repeated message needs that,
+/// because the operation of its first message is final.
+fn enqueue_in_new_operation(
+    tx: &mut Tx<'_>,
+    order: &OrderRow,
+    notice: Notice<'_>,
+) -> Result<(), DbError> {
+    let operation_id = new_operation_id();
+    let cause = Cause {
+        operation_id: &operation_id,
+        ..cause(tx)
+    };
+
+    begin_operation(tx.db, cause, &order.order_id, &tx.request.client_id)?;
+    enqueue_notice(tx.db, cause, order, notice)?;
+    Ok(())
+}
+
+/// Asks for the order to be fetched from its shop, and delays the export that this command has
+/// queued by [`FETCH_HEAD_START`].
+///
+/// Some corrections in the shop, such as a product's new SKU, cause no webhook event. If the fetch
+/// shows that the order has changed, the inbox replaces the export. If the shop does not respond in
+/// time, the export is sent as it is.
 pub(crate) fn fetch_before_export(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), DbError> {
     let Cause {
         tenant_id,
@@ -239,17 +302,21 @@ pub(crate) fn fetch_before_export(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(
         now,
         ..
     } = cause(tx);
-    if shop::request_fetch(tx.db, tenant_id, order)? {
-        on_db!(&mut *tx.db, conn => diesel::update(outbox::table
-            .filter(outbox::tenant_id.eq(tenant_id))
-            .filter(outbox::operation_id.eq(operation_id)))
-            .set(outbox::next_attempt_at.eq(now + FETCH_HEAD_START))
-            .execute(conn))?;
+
+    let will_be_fetched = shop::request_fetch(tx.db, tenant_id, order)?;
+    if !will_be_fetched {
+        return Ok(());
     }
+
+    on_db!(&mut *tx.db, conn => diesel::update(outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::operation_id.eq(operation_id)))
+        .set(outbox::next_attempt_at.eq(now + FETCH_HEAD_START))
+        .execute(conn))?;
     Ok(())
 }
 
-/// Raises the issue of an amendment that the ERP rejected, with the old and the new values.
+/// Raises the issue of an amendment that the ERP has rejected, with the old and the new values.
 pub(crate) fn report_rejected_change(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -257,20 +324,38 @@ pub(crate) fn report_rejected_change(
     order: &OrderRow,
     reason: &str,
 ) -> Result<(), DbError> {
-    let payload: String = on_db!(&mut *db, conn => outbox::table.find((tenant_id, message_id)).select(outbox::payload).first(conn))?;
-    let content = json::parse(payload.as_bytes())
-        .ok()
-        .map(|payload| Content::read(&payload));
-    let versions = content.and_then(|content| content.previous.zip(content.order));
-    let changes = versions.map(|(old, new)| diff::between(&old, &new));
+    let payload: String = on_db!(&mut *db, conn => outbox::table
+        .find((tenant_id, message_id))
+        .select(outbox::payload)
+        .first(conn))?;
+    let changes = changes_in_amendment(&payload);
+
     let issue = Issue::new(IssueCode::ChangeRejected)
         .subject(message_id)
         .detail(reason);
-    let issue = match changes.filter(|changes| !changes.is_empty()) {
-        Some(changes) => issue.changes(&changes),
-        None => issue.value("the goods were to be stopped or released"),
+
+    // An amendment that changes no content was sent only because a hold began or ended.
+    let issue = if changes.is_empty() {
+        issue.value("the goods were to be stopped or released")
+    } else {
+        issue.changes(&changes)
     };
+
     of_erp::update(db, tenant_id, order, |issues| issues.raise(issue))
+}
+
+/// How the order in an amendment's payload differs from the previous order in the same payload. The
+/// result is empty if the payload does not have both.
+fn changes_in_amendment(payload: &str) -> Vec<OrderChange> {
+    let Ok(payload) = json::parse(payload.as_bytes()) else {
+        return Vec::new();
+    };
+
+    let content = Content::read(&payload);
+    match (content.previous, content.order) {
+        (Some(old), Some(new)) => diff::between(&old, &new),
+        _ => Vec::new(),
+    }
 }
 
 /// A random id for [`begin_operation`].
@@ -279,8 +364,8 @@ pub fn new_operation_id() -> String {
     format!("op_{}", uuid::Uuid::new_v4().simple())
 }
 
-/// Inserts an operation that no client submitted. It gets a claim like any other, so that retention
-/// deletes it.
+/// Inserts an operation for a message that the service queues on its own, under the command name
+/// `orders.repeat`. `who` is recorded as the operation's client.
 pub fn begin_operation(
     db: &mut Db,
     cause: Cause<'_>,
@@ -290,7 +375,8 @@ pub fn begin_operation(
     begin_command(db, cause, "orders.repeat", order_id, who)
 }
 
-/// Like [`begin_operation`], under the name of a command.
+/// Inserts an operation that no client has submitted, with the status `processing`. `who` is
+/// recorded as its client, and its own id serves as its idempotency key.
 pub fn begin_command(
     db: &mut Db,
     cause: Cause<'_>,
@@ -298,6 +384,7 @@ pub fn begin_command(
     order_id: &OrderId,
     who: &str,
 ) -> Result<(), DbError> {
+    // The cleanup finds operations through their claims, so this operation needs a claim too.
     let claim = (
         claims::tenant_id.eq(cause.tenant_id),
         claims::client_id.eq(who),
@@ -308,6 +395,7 @@ pub fn begin_command(
         claims::created_at.eq(cause.now),
     );
     on_db!(&mut *db, conn => diesel::insert_into(claims::table).values(claim).execute(conn))?;
+
     let operation = (
         operations::tenant_id.eq(cause.tenant_id),
         operations::operation_id.eq(cause.operation_id),
@@ -323,5 +411,6 @@ pub fn begin_command(
         operations::updated_at.eq(cause.now),
     );
     on_db!(db, conn => diesel::insert_into(operations::table).values(operation).execute(conn))?;
+
     Ok(())
 }

@@ -1,6 +1,12 @@
-//! The only writer of an order's state. [`ledger`] loads the model, [`decision`] says what an event
-//! leads to, and [`Update`] stores that.
+//! The only writer of an order's state.
+//!
+//! An event of an order takes three steps: [`ledger`] loads the order's ledger, [`decision`] says
+//! what the event leads to, and [`Update`] stores the result.
+//!
+//! After the order has been compared with its sale in the ERP, [`differences`] raises the issues,
+//! [`bookkeeping`] asks the ERP to book what is missing, and [`verdicts`] reads the results.
 
+pub mod bookkeeping;
 pub mod decision;
 pub mod differences;
 pub mod erase;
@@ -8,7 +14,6 @@ pub mod history;
 pub mod ledger;
 pub mod lifecycle;
 pub mod rejected;
-pub mod settlement;
 pub(crate) mod transition;
 mod update;
 pub mod verdicts;

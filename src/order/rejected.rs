@@ -1,6 +1,8 @@
-//! Orders that the ERP rejected. Such an order stays `rejected` until it is exported again,
-//! corrected or not, or closed. Its operation is final, so a new export belongs to the command that
-//! caused it.
+//! What can be done with an order that the ERP has rejected.
+//!
+//! Such an order stays `rejected` until it is exported again, corrected or not, or until an
+//! operator confirms or abandons it. The operation of the first export is final, so a new export
+//! belongs to the command that causes it. Every function needs the order's row to be locked.
 
 use model::ledger::{LedgerEvent, StateEvent};
 use model::order::Order;
@@ -8,32 +10,29 @@ use model::order::Order;
 use super::Update;
 use crate::connectors::MessageType;
 use crate::db::DbError;
+use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
-use crate::idempotency::{RequestContext, operation};
 use crate::issues::{self, IssueCode};
 use crate::outbox::{self, State, cause, ordering};
 use crate::store::connection::Destination;
 use crate::store::order::{self, Change, NewOrder, OrderRow};
 
-/// Exports `order` in place of the rejected one, whose row is locked. Returns `false` if the tenant
-/// no longer has an ERP. The caller changes the state.
+/// Stores `order` in place of the rejected one, and queues its export. Returns `false` if no export
+/// was queued, because the tenant no longer has an ERP. The caller changes the order's state.
 pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, order: &Order) -> Result<bool, DbError> {
-    release_held_back(tx, rejected)?;
-    let RequestContext {
-        tenant_id,
-        client_id,
-        operation_id,
-        ..
-    } = tx.request;
-    let new = NewOrder {
-        tenant_id,
+    requeue_held_back_messages(tx, rejected)?;
+
+    let request = tx.request;
+    let replacement = NewOrder {
+        tenant_id: &request.tenant_id,
         order_id: &rejected.order_id,
-        client_id,
-        operation_id,
+        client_id: &request.client_id,
+        operation_id: &request.operation_id,
         order,
         now: tx.now,
     };
-    order::replace(tx.db, rejected, &new)?;
+    order::replace(tx.db, rejected, &replacement)?;
+
     outbox::enqueue_order(
         tx.db,
         cause(tx),
@@ -43,51 +42,41 @@ pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, order: &Order) -> Result<b
     )
 }
 
-/// Exports the order again as it is.
+/// Exports the order again without any change. Returns `false` if the tenant no longer has an ERP.
 pub fn retry(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<bool, DbError> {
     let order = order::whole(tx.db, &tx.request.tenant_id, rejected)?;
+
     change_state(tx, rejected, StateEvent::Resubmitted)?;
     reexport(tx, rejected, &order)
 }
 
-fn change_state(tx: &mut Tx<'_>, rejected: &OrderRow, event: StateEvent) -> Result<(), DbError> {
-    let update = Update::if_current(
-        tx.db,
-        &tx.request.tenant_id,
-        rejected,
-        LedgerEvent::State(event),
-    )?;
-    update
-        .ok_or_else(|| DbError::Bug(format!("order {} is not rejected", rejected.order_id)))?
-        .save(tx.db, tx.now)
-}
-
-/// Confirms the order, because an operator found it in the ERP after all.
+/// Confirms the order without a new export, because an operator has found it in the ERP after all.
+/// The payments and refunds that waited for the order are then sent.
 pub fn confirm(
     tx: &mut Tx<'_>,
     rejected: &OrderRow,
     erp_reference: Option<&str>,
 ) -> Result<(), DbError> {
-    release_held_back(tx, rejected)?;
+    let tenant_id = &tx.request.tenant_id;
+
+    requeue_held_back_messages(tx, rejected)?;
     change_state(tx, rejected, StateEvent::Exported)?;
+
     let change = Change {
         erp_reference,
         ..Change::default()
     };
-    order::change(tx.db, &tx.request.tenant_id, rejected, &change, tx.now)?;
-    let wake = |destination| {
-        ordering::make_next_due(
-            tx.db,
-            &tx.request.tenant_id,
-            destination,
-            &[&rejected.order_id],
-            tx.now,
-        )
-    };
-    Destination::Erp.sharing().into_iter().try_for_each(wake)
+    order::change(tx.db, tenant_id, rejected, &change, tx.now)?;
+
+    // Normally the delivery of the export makes the next message due, but there is no export here.
+    for destination in Destination::Erp.sharing() {
+        ordering::make_next_due(tx.db, tenant_id, destination, &[&rejected.order_id], tx.now)?;
+    }
+    Ok(())
 }
 
-/// Closes the order, which stays `rejected`.
+/// Abandons the order for good, and withdraws the messages of its refunds. The API goes on showing
+/// the order as `rejected`.
 pub fn give_up(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
     outbox::withdraw_refunds(
         tx.db,
@@ -96,15 +85,36 @@ pub fn give_up(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
         tx.request.retention,
         tx.now,
     )?;
+
     change_state(tx, rejected, StateEvent::ExportAbandoned)
 }
 
-/// Requeues the messages that were held back by the rejection, and any shop payment that arrived
-/// since.
-fn release_held_back(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
+/// Applies an event that every rejected order accepts, and saves the order.
+fn change_state(tx: &mut Tx<'_>, rejected: &OrderRow, event: StateEvent) -> Result<(), DbError> {
+    let update = Update::if_current(
+        tx.db,
+        &tx.request.tenant_id,
+        rejected,
+        LedgerEvent::State(event),
+    )?;
+    let Some(update) = update else {
+        let bug = format!("order {} is not rejected", rejected.order_id);
+        return Err(DbError::Bug(bug));
+    };
+
+    update.save(tx.db, tx.now)
+}
+
+/// Lets everything continue that has waited because the ERP did not have the order.
+fn requeue_held_back_messages(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
     let tenant_id = &tx.request.tenant_id;
+
+    // A shop's payment that arrived after the rejection waits in an issue. The inbox tries it
+    // again.
     issues::recheck_if(tx.db, tenant_id, rejected, IssueCode::PaymentAwaitingOrder)?;
-    let released = outbox::move_all(
+
+    // The messages that were queued behind the rejected export have become dead letters.
+    let operation_ids = outbox::move_all(
         tx.db,
         tenant_id,
         &rejected.order_id,
@@ -114,7 +124,7 @@ fn release_held_back(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError
     operation::update(
         tx.db,
         tenant_id,
-        &released,
+        &operation_ids,
         operation::Status::Processing,
         None,
         tx.request.retention,

@@ -1,19 +1,21 @@
 //! Updates the order and the operation when a message changes state, after an attempt or an
-//! operator's decision. An export makes its order `confirmed` or `rejected`. A cancellation makes
-//! it `cancelled`, or `confirmed` again, and an abandoned reopening `cancelled` again. Mails and
-//! shop notifications change no order.
+//! operator's decision.
+//!
+//! - An export makes its order `confirmed` or `rejected`.
+//! - A cancellation makes the order `cancelled`, or `confirmed` again if it fails.
+//! - A reopening that an operator abandons makes the order `cancelled` again.
+//! - Mails and notifications to the shop change no order.
 
 use model::ledger::{LedgerEvent, StateEvent};
 
-use super::lifecycle;
-use super::{Update, decision};
+use super::{Update, decision, lifecycle};
 use crate::connectors::{self, Failure, MessageType};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
 use crate::issues;
-use crate::outbox::{self, Kind, State, ordering};
+use crate::outbox::{self, Cause, Kind, State, ordering};
 use crate::problem::Code;
 use crate::store::connection::Destination;
 use crate::store::mail;
@@ -31,9 +33,9 @@ pub(crate) struct Transition<'a> {
     /// What the message announces.
     pub(crate) kind: Kind,
     pub(crate) destination: Destination,
-    /// Its new state.
+    /// The message's new state.
     pub(crate) state: State,
-    /// The ERP's number for the order, if it returned one.
+    /// The ERP's number for the order, if the ERP returned one.
     pub(crate) erp_reference: Option<&'a str>,
     /// The W3C trace id that a follow-up message continues.
     pub(crate) trace_id: &'a str,
@@ -41,60 +43,70 @@ pub(crate) struct Transition<'a> {
     pub(crate) failure: Option<&'a Failure>,
 }
 
-/// Applies the new states of messages that the caller's transaction has already written. They share
-/// one tenant and destination, and each is about a different order.
+impl Transition<'_> {
+    /// Whether the ERP has just accepted the order.
+    fn is_delivered_export(&self) -> bool {
+        self.state == State::Delivered && self.kind.is_export()
+    }
+
+    /// Whether another message of the order may be waiting behind this one. Every message after the
+    /// export raises the order's version, so nothing waits behind the export of a first version.
+    fn may_have_successor(&self) -> bool {
+        !self.kind.is_export() || self.order.version > FIRST_VERSION
+    }
+}
+
+/// Brings orders, mails and operations into line with the new states of their messages, and makes
+/// each order's next message due.
+///
+/// The caller's transaction has already written the states. The messages share one tenant and one
+/// destination, and each is about a different order.
 pub(crate) fn apply(
     db: &mut Db,
     transitions: &[Transition<'_>],
     retention: Retention,
     now: db::Timestamp,
 ) -> Result<(), DbError> {
-    let Some(Transition {
-        tenant_id,
-        destination,
-        ..
-    }) = transitions.first()
-    else {
+    let Some(first) = transitions.first() else {
         return Ok(());
     };
+    let tenant_id = first.tenant_id;
+
+    // Nearly all messages are delivered, so one statement after the loop completes their
+    // operations.
     let mut succeeded = Vec::new();
+
     for transition in transitions {
-        let Transition {
-            order, trace_id, ..
-        } = *transition;
-        let mut context = Context {
+        let mut order = OrderOfMessage {
             db: &mut *db,
             tenant_id,
-            order,
-            trace_id,
+            row: transition.order,
+            trace_id: transition.trace_id,
             retention,
             now,
         };
-        let operation_id = transition.operation_id.to_owned();
-        let (status, error) = of_operation(transition.kind, transition.state);
-        let continues = match transition.kind {
+        let (status, error) = operation_status(transition.kind, transition.state);
+
+        let next = match transition.kind {
+            Kind::Erp(message_type) => order.follow_erp_message(message_type, transition)?,
             Kind::Mail => {
-                mail::set_status(
-                    context.db,
-                    tenant_id,
-                    transition.message_id,
-                    of_mail(status),
-                    now,
-                )?;
-                false
+                let status = mail_status(status);
+                mail::set_status(order.db, tenant_id, transition.message_id, status, now)?;
+                FollowUp::None
             }
-            Kind::Erp(message_type) => context.update_order(message_type, transition)?,
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => false,
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => FollowUp::None,
         };
-        if continues {
-            context.update(&[operation_id], Status::Processing, None)?;
+
+        let operation_id = transition.operation_id.to_owned();
+        if next == FollowUp::ShopNotification {
+            order.update_operations(&[operation_id], Status::Processing, None)?;
         } else if transition.state == State::Delivered {
-            // Nearly all messages succeed; one statement below completes all their operations.
             succeeded.push(operation_id);
         } else {
-            context.update(&[operation_id], status, error)?;
+            order.update_operations(&[operation_id], status, error)?;
         }
     }
+
     operation::update(
         db,
         tenant_id,
@@ -104,65 +116,69 @@ pub(crate) fn apply(
         retention,
         now,
     )?;
-    let exported = transitions
+
+    // The orders that the ERP has accepted are confirmed together, too.
+    let exported: Vec<_> = transitions
         .iter()
-        .filter(|export| export.state == State::Delivered && export.kind.is_export());
-    let exported: Vec<_> = exported
+        .filter(|transition| transition.is_delivered_export())
         .map(|export| (export.order, export.erp_reference))
         .collect();
     order::save_exported(db, tenant_id, &exported, now)?;
-    // Each later message increments the order's version, so a first version has no followers.
-    let may_be_followed = |transition: &&Transition<'_>| {
-        transition.order.version > FIRST_VERSION || !transition.kind.is_export()
-    };
-    let followed = transitions.iter().filter(may_be_followed);
-    let order_ids: Vec<&OrderId> = followed
+
+    // Refunds have their own queue to the ERP, and a delivered order or payment unblocks that too.
+    let order_ids: Vec<&OrderId> = transitions
+        .iter()
+        .filter(|transition| transition.may_have_successor())
         .map(|transition| &transition.order.order_id)
         .collect();
-    for destination in destination.sharing() {
-        // A delivered order or payment also unblocks its refunds.
+    for destination in first.destination.sharing() {
         ordering::make_next_due(db, tenant_id, destination, &order_ids, now)?;
     }
+
     Ok(())
 }
 
 /// The status and the error code of an operation whose message is in this state.
-fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
+fn operation_status(kind: Kind, state: State) -> (Status, Option<Code>) {
     match state {
         State::Waiting | State::Leased => (Status::Processing, None),
         State::DeadLetter => (Status::Unresolved, None),
-        // Without an ERP, the command is complete.
+        // A withdrawn message no longer needs to be sent, so its command is complete.
         State::Delivered | State::Withdrawn => (Status::Succeeded, None),
         State::Abandoned => (Status::Failed, Some(Code::Abandoned)),
-        State::Rejected => (
-            Status::Failed,
-            Some(match kind {
-                Kind::Mail => Code::RefusedByMailServer,
-                // A rejection of these makes a dead letter, so only an operator fails them.
-                Kind::Shipped
-                | Kind::Fulfilled
-                | Kind::CancelledAtErp
-                | Kind::Erp(
-                    MessageType::PaymentReceived
-                    | MessageType::RefundCreated
-                    | MessageType::RefundWithdrawn
-                    | MessageType::OrderSettled
-                    | MessageType::OrderReopened,
-                ) => Code::Abandoned,
-                // An ERP rejects a cancellation when it is too late.
-                Kind::Erp(MessageType::OrderCancelled) => Code::OrderNotCancellable,
-                Kind::Erp(
-                    MessageType::OrderCreated
-                    | MessageType::OrderReplaced
-                    | MessageType::OrderAmended,
-                ) => Code::RefusedByErp,
-            }),
-        ),
+        State::Rejected => (Status::Failed, Some(rejection_code(kind))),
+    }
+}
+
+/// The error code of an operation whose message has ended as rejected.
+fn rejection_code(kind: Kind) -> Code {
+    match kind {
+        Kind::Mail => Code::RefusedByMailServer,
+
+        Kind::Erp(
+            MessageType::OrderCreated | MessageType::OrderReplaced | MessageType::OrderAmended,
+        ) => Code::RefusedByErp,
+
+        // An ERP rejects a cancellation when it is too late.
+        Kind::Erp(MessageType::OrderCancelled) => Code::OrderNotCancellable,
+
+        // A destination's rejection turns these messages into dead letters. So they fail only when
+        // an operator abandons them.
+        Kind::Shipped
+        | Kind::Fulfilled
+        | Kind::CancelledAtErp
+        | Kind::Erp(
+            MessageType::PaymentReceived
+            | MessageType::RefundCreated
+            | MessageType::RefundWithdrawn
+            | MessageType::BookkeepingDue
+            | MessageType::OrderReopened,
+        ) => Code::Abandoned,
     }
 }
 
 /// The status of a mail whose operation has this status.
-fn of_mail(status: Status) -> mail::Status {
+fn mail_status(status: Status) -> mail::Status {
     match status {
         Status::Processing => mail::Status::Processing,
         Status::Unresolved => mail::Status::Unresolved,
@@ -171,105 +187,185 @@ fn of_mail(status: Status) -> mail::Status {
     }
 }
 
-/// A locked order, and what is needed to update it.
-struct Context<'a> {
+/// The further message with which an operation continues after its first one has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FollowUp {
+    /// There is no further message, so the first one decides the operation's status.
+    None,
+    /// A notification to the shop has been queued, so the operation is still processing.
+    ShopNotification,
+}
+
+/// The locked order whose message has a new state, and what is needed to update that order.
+struct OrderOfMessage<'a> {
     db: &'a mut Db,
     tenant_id: &'a TenantId,
-    order: &'a OrderRow,
+    /// The order as it was before the message's new state.
+    row: &'a OrderRow,
     trace_id: &'a str,
     retention: Retention,
     now: db::Timestamp,
 }
 
-impl Context<'_> {
-    /// Updates the order's status. A delivered export is left to [`apply`]. Returns
-    /// whether the operation continues with another message.
-    fn update_order(
+impl<'a> OrderOfMessage<'a> {
+    /// Changes the order's state and issues to follow the new state of a message to the ERP. A
+    /// delivered export is not handled here, because [`apply`] confirms those orders together.
+    fn follow_erp_message(
         &mut self,
         message_type: MessageType,
         transition: &Transition<'_>,
-    ) -> Result<bool, DbError> {
+    ) -> Result<FollowUp, DbError> {
         use MessageType::{
             OrderAmended, OrderCancelled, OrderCreated, OrderReopened, OrderReplaced,
         };
-        let Transition {
-            state,
-            operation_id,
-            message_id,
-            failure,
-            ..
-        } = *transition;
-        match (message_type, state) {
+
+        let (tenant_id, row) = (self.tenant_id, self.row);
+
+        match (message_type, transition.state) {
             (OrderCreated | OrderReplaced, State::Rejected) => {
-                self.reject_order(StateEvent::ExportRejected)?
+                self.fail_export(StateEvent::ExportRejected)?;
             }
             (OrderCreated | OrderReplaced, State::Abandoned) => {
-                self.reject_order(StateEvent::ExportAbandoned)?
+                self.fail_export(StateEvent::ExportAbandoned)?;
             }
+
             (OrderCancelled, State::Delivered | State::Withdrawn) => {
-                return self.complete_cancellation(Some(operation_id));
+                return self.complete_cancellation(Some(transition.operation_id));
             }
             (OrderCancelled, State::Rejected) => {
-                issues::on_cancel_rejected(self.db, self.tenant_id, self.order, operation_id)?;
+                issues::on_cancel_rejected(self.db, tenant_id, row, transition.operation_id)?;
                 self.change_state(StateEvent::CancelDeclined)?;
             }
             (OrderCancelled, State::Abandoned) => self.change_state(StateEvent::CancelAbandoned)?,
-            (OrderReopened, State::Abandoned) if self.order.state().is_in_erp() => {
+
+            // The sale stays cancelled in the ERP, so the order is cancelled again.
+            (OrderReopened, State::Abandoned) if row.state().is_in_erp() => {
                 self.change_state(StateEvent::CancelledInErp)?;
             }
+
             (OrderAmended, State::Delivered) => {
-                issues::of_erp::update(self.db, self.tenant_id, self.order, decision::on_amended)?;
+                issues::of_erp::update(self.db, tenant_id, row, decision::on_amended)?;
             }
             (OrderAmended, State::Rejected) => {
-                let reason = failure.map(ToString::to_string).unwrap_or_default();
-                lifecycle::report_rejected_change(
-                    self.db,
-                    self.tenant_id,
-                    message_id,
-                    self.order,
-                    &reason,
-                )?;
+                let message_id = transition.message_id;
+                let reason = transition.failure.map(ToString::to_string);
+                let reason = reason.unwrap_or_default();
+                lifecycle::report_rejected_change(self.db, tenant_id, message_id, row, &reason)?;
             }
+
             _ => {}
         }
-        // The poll of the ERP discards what it read before the order's last change. These messages can
-        // take a sale through a cancellation, to stop its goods.
-        let may_stop = matches!(message_type, OrderReopened | OrderAmended)
-            || (message_type.is_refund() && connectors::follows_ledger(self.db, self.tenant_id)?);
-        if may_stop && state != State::Waiting {
-            order::change(
-                self.db,
-                self.tenant_id,
-                self.order,
-                &Change::default(),
-                self.now,
-            )?;
+
+        // To stop goods, some messages cancel the sale for a moment, and the poll of the ERP must
+        // not take that for a real cancellation. The poll discards what it read before the order's
+        // last change, so an empty change is recorded here.
+        let may_cancel_sale_briefly = matches!(message_type, OrderReopened | OrderAmended)
+            || (message_type.is_refund() && connectors::follows_ledger(self.db, tenant_id)?);
+        if may_cancel_sale_briefly && transition.state != State::Waiting {
+            order::change(self.db, tenant_id, row, &Change::default(), self.now)?;
         }
-        Ok(false)
+
+        Ok(FollowUp::None)
     }
 
-    /// Cancels the order. The operation of an operator's cancellation goes on to notify the shop,
-    /// only now that the ERP can no longer decline. Returns whether it does.
-    fn complete_cancellation(&mut self, operation_id: Option<&str>) -> Result<bool, DbError> {
+    /// Makes the order `cancelled`. If an operator asked for that, the shop is notified as part of
+    /// the cancellation's operation. The shop is told only now, when the ERP can no longer decline.
+    fn complete_cancellation(&mut self, operation_id: Option<&str>) -> Result<FollowUp, DbError> {
         self.change_state(StateEvent::CancelConfirmed)?;
-        let must_notify_shop = self.order.state().cancelled_by() == Some(CancelledBy::Operator);
-        let Some(operation_id) = operation_id.filter(|_| must_notify_shop) else {
-            return Ok(false);
+
+        let is_by_operator = self.row.state().cancelled_by() == Some(CancelledBy::Operator);
+        if !is_by_operator {
+            return Ok(FollowUp::None);
+        }
+        let Some(operation_id) = operation_id else {
+            return Ok(FollowUp::None);
         };
-        let tenant_id = self.tenant_id;
-        let trace_id = self.trace_id;
-        let now = self.now;
-        let cause = outbox::Cause {
-            tenant_id,
-            operation_id,
-            trace_id,
-            now,
-            has_erp: true,
-        };
-        lifecycle::announce_cancellation(self.db, cause, self.order)
+
+        let cause = self.cause(operation_id);
+        let is_queued = lifecycle::announce_cancellation(self.db, cause, self.row)?;
+        if is_queued {
+            Ok(FollowUp::ShopNotification)
+        } else {
+            Ok(FollowUp::None)
+        }
     }
 
-    fn update(
+    /// Handles an export that the ERP has rejected or an operator has abandoned, as `event` says.
+    /// The order's stock stays reserved, because the shop may send a corrected order.
+    fn fail_export(&mut self, event: StateEvent) -> Result<(), DbError> {
+        let (tenant_id, order_id) = (self.tenant_id, &self.row.order_id);
+
+        if self.row.status == order::Status::Cancelling {
+            return self.cancel_without_erp();
+        }
+
+        // An abandoned order is never exported, so the ERP will never need its refunds.
+        if event == StateEvent::ExportAbandoned {
+            outbox::withdraw_refunds(self.db, tenant_id, order_id, self.retention, self.now)?;
+        }
+
+        // The messages behind the export, such as payments, are dead letters until the next export.
+        let held_back = outbox::move_all(
+            self.db,
+            tenant_id,
+            order_id,
+            State::Waiting,
+            State::DeadLetter,
+        )?;
+        self.update_operations(&held_back, Status::Unresolved, None)?;
+
+        self.change_state(event)
+    }
+
+    /// Completes the pending cancellation of an order whose export has failed. The ERP has nothing
+    /// to cancel, so all of the order's remaining messages to the ERP are withdrawn. The operation
+    /// of the cancellation succeeds, and the operations of the other messages fail.
+    fn cancel_without_erp(&mut self) -> Result<(), DbError> {
+        let withdrawn = outbox::withdraw_rest(self.db, self.tenant_id, &self.row.order_id)?;
+
+        let mut cancellations = Vec::new();
+        let mut others = Vec::new();
+        for (operation_id, kind) in withdrawn {
+            if kind == MessageType::OrderCancelled.as_str() {
+                cancellations.push(operation_id);
+            } else {
+                others.push(operation_id);
+            }
+        }
+
+        self.update_operations(&others, Status::Failed, Some(Code::OrderWithdrawn))?;
+
+        let last_cancellation = cancellations.last().map(String::as_str);
+        match self.complete_cancellation(last_cancellation)? {
+            FollowUp::None => self.update_operations(&cancellations, Status::Succeeded, None),
+            // The cancellation's operation ends when the shop has been notified.
+            FollowUp::ShopNotification => Ok(()),
+        }
+    }
+
+    /// Applies `event` to the order, and queues the message to the ERP that the event may need. It
+    /// does nothing if the order has moved on to a state in which the event cannot happen.
+    fn change_state(&mut self, event: StateEvent) -> Result<(), DbError> {
+        let update =
+            Update::if_current(self.db, self.tenant_id, self.row, LedgerEvent::State(event))?;
+        let Some(update) = update else {
+            return Ok(());
+        };
+
+        // The operation of the message that has just ended is final, so a new message needs its
+        // own.
+        if update.has_message() {
+            let operation_id = lifecycle::new_operation_id();
+            let cause = self.cause(&operation_id);
+            lifecycle::begin_operation(self.db, cause, &self.row.order_id, &self.row.client_id)?;
+            update.notify_erp(self.db, cause)?;
+        }
+
+        update.save(self.db, self.now)
+    }
+
+    /// Gives these operations a new status and error code.
+    fn update_operations(
         &mut self,
         operation_ids: &[String],
         status: Status,
@@ -286,81 +382,17 @@ impl Context<'_> {
         )
     }
 
-    fn change_state(&mut self, event: StateEvent) -> Result<(), DbError> {
-        let Some(update) = Update::if_current(
-            self.db,
-            self.tenant_id,
-            self.order,
-            LedgerEvent::State(event),
-        )?
-        else {
-            return Ok(());
-        };
-        if update.has_message() {
-            // The operation of the message that has just ended is final.
-            let operation_id = &lifecycle::new_operation_id();
-            let cause = outbox::Cause {
-                tenant_id: self.tenant_id,
-                operation_id,
-                trace_id: self.trace_id,
-                now: self.now,
-                has_erp: true,
-            };
-            lifecycle::begin_operation(
-                self.db,
-                cause,
-                &self.order.order_id,
-                &self.order.client_id,
-            )?;
-            update.notify_erp(self.db, cause)?;
+    /// The cause of a new message that belongs to this operation, and continues the same trace.
+    fn cause<'b>(&self, operation_id: &'b str) -> Cause<'b>
+    where
+        'a: 'b,
+    {
+        Cause {
+            tenant_id: self.tenant_id,
+            operation_id,
+            trace_id: self.trace_id,
+            now: self.now,
+            has_erp: true,
         }
-        update.save(self.db, self.now)
     }
-
-    /// Handles an order that the ERP will not get. A pending cancellation succeeds, and the other
-    /// messages are withdrawn. Otherwise waiting payments become dead letters until the next
-    /// export. Stock stays reserved, because the shop may send a corrected order.
-    fn reject_order(&mut self, event: StateEvent) -> Result<(), DbError> {
-        if self.order.status == order::Status::Cancelling {
-            let rest = outbox::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;
-            let is_cancel =
-                |(_, kind): &(String, String)| kind == MessageType::OrderCancelled.as_str();
-            let (cancels, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(is_cancel);
-            self.update(
-                &operation_ids(others),
-                Status::Failed,
-                Some(Code::OrderWithdrawn),
-            )?;
-            let cancels = operation_ids(cancels);
-            if !self.complete_cancellation(cancels.last().map(String::as_str))? {
-                self.update(&cancels, Status::Succeeded, None)?;
-            }
-            return Ok(());
-        }
-        if event == StateEvent::ExportAbandoned {
-            outbox::withdraw_refunds(
-                self.db,
-                self.tenant_id,
-                &self.order.order_id,
-                self.retention,
-                self.now,
-            )?;
-        }
-        let held_back = outbox::move_all(
-            self.db,
-            self.tenant_id,
-            &self.order.order_id,
-            State::Waiting,
-            State::DeadLetter,
-        )?;
-        self.update(&held_back, Status::Unresolved, None)?;
-        self.change_state(event)
-    }
-}
-
-fn operation_ids(operations: Vec<(String, String)>) -> Vec<String> {
-    operations
-        .into_iter()
-        .map(|(operation_id, _)| operation_id)
-        .collect()
 }

@@ -1,8 +1,8 @@
-//! Applies an event to a stored order: decide, tell the ERP, save.
+//! Applies an event to a stored order, in three steps: decide, tell the ERP, and save.
 
-use model::ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry, StateEvent};
+use model::ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
 
-use super::decision::{self, Decision};
+use super::decision::{self, OrderDecision};
 use super::ledger;
 use crate::connectors::{self, Capabilities, MessageType, Notice, RefundNotice};
 use crate::db::{Db, DbError, Timestamp};
@@ -14,7 +14,8 @@ use crate::problem::{Code, Problem};
 use crate::store::order::{self, OrderRow, Status};
 use crate::store::{order_check, refund};
 
-/// An event that the model has accepted for a locked order. Nothing is written yet.
+/// An event that the ledger of a locked order has accepted. Nothing is written until the caller
+/// uses [`Update::notify_erp`] and [`Update::save`].
 #[derive(Debug)]
 #[must_use]
 pub struct Update<'a> {
@@ -22,7 +23,7 @@ pub struct Update<'a> {
     row: &'a OrderRow,
     before: Ledger,
     event: LedgerEvent,
-    decision: Decision,
+    decision: OrderDecision,
     /// What the tenant's ERP can do.
     pub erp: Capabilities,
 }
@@ -52,7 +53,8 @@ impl<'a> Update<'a> {
     ) -> Result<Self, CommandError> {
         let erp = connectors::capabilities(db, tenant_id)?;
         let decision = decision::decide(&before, &event, erp)
-            .map_err(|rejection| problem(rejection, &event, row))?;
+            .map_err(|rejection| problem_of(rejection, &event, row))?;
+
         Ok(Update {
             tenant_id,
             row,
@@ -63,7 +65,8 @@ impl<'a> Update<'a> {
         })
     }
 
-    /// Like [`Update::new`], for an outcome in the ERP. `None` if the order has moved on since.
+    /// Like [`Update::new`], but returns `None` if the ledger rejects the event. This suits an
+    /// outcome in the ERP, which can arrive after the order has moved on to another state.
     pub fn if_current(
         db: &mut Db,
         tenant_id: &'a TenantId,
@@ -95,107 +98,129 @@ impl<'a> Update<'a> {
         self.after().state().into()
     }
 
-    /// Whether the ERP has to be told.
+    /// Whether the ERP has to be told of the event.
     #[must_use]
     pub fn has_message(&self) -> bool {
         self.decision.message.is_some()
     }
 
-    /// Queues the message to the ERP, and returns whether there is one. Exports and cancellations
-    /// are left to their commands, which first withdraw what is still queued.
+    /// Queues the event's message to the ERP, and returns whether a message was queued.
+    ///
+    /// # Errors
+    /// [`DbError::Bug`] for an export or a cancellation. Their commands queue those messages
+    /// themselves, because they first have to withdraw what is still queued.
     pub fn notify_erp(&self, db: &mut Db, cause: Cause<'_>) -> Result<bool, DbError> {
-        let Decision {
-            ledger,
-            message: Some(message),
-            releases_hold,
-            ..
-        } = &self.decision
-        else {
+        let Some(message_type) = self.decision.message else {
             return Ok(false);
         };
-        let order = ledger.order();
-        let notice = match (&self.event, message) {
-            (LedgerEvent::Paid(payment_id, payment), _) => Notice::PaymentReceived {
+
+        let notice = self.notice(message_type)?;
+        outbox::enqueue_notice(db, cause, self.row, notice)
+    }
+
+    /// The content of the message that tells the ERP of the event.
+    fn notice(&self, message_type: MessageType) -> Result<Notice<'_>, DbError> {
+        let (before, after) = (self.before(), self.after());
+        let order = after.order();
+        let releases_hold = self.decision.releases_hold;
+
+        match (&self.event, message_type) {
+            (LedgerEvent::Paid(payment_id, payment), _) => Ok(Notice::PaymentReceived {
                 payment_id,
                 payment,
                 released_order: releases_hold.then_some(order),
-            },
+            }),
             (LedgerEvent::Refunded(refund_id, _), _) => {
-                let (refund, earlier) = ledger
-                    .refunds()
-                    .split_last()
-                    .expect("the event has added it");
-                Notice::RefundCreated(RefundNotice {
+                let refunds = after.refunds();
+                let (refund, earlier) = refunds.split_last().expect("the event has added it");
+                Ok(Notice::RefundCreated(RefundNotice {
                     refund_id,
                     refund,
                     earlier,
                     order,
-                })
+                }))
             }
             (LedgerEvent::RefundDeleted(refund_id), _) => {
-                let refund = self
-                    .before
-                    .refund(refund_id)
-                    .expect("the event has removed it");
-                Notice::RefundWithdrawn(RefundNotice {
+                let refund = before.refund(refund_id).expect("the event has removed it");
+                Ok(Notice::RefundWithdrawn(RefundNotice {
                     refund_id,
                     refund,
-                    earlier: ledger.refunds(),
+                    earlier: after.refunds(),
                     order,
-                })
+                }))
             }
-            (_, MessageType::OrderAmended) => Notice::OrderAmended {
+            (_, MessageType::OrderAmended) => Ok(Notice::OrderAmended {
                 order,
-                previous: self.before.order(),
-                releases_hold: *releases_hold,
-            },
-            (_, MessageType::OrderReopened) => Notice::OrderReopened {
+                previous: before.order(),
+                releases_hold,
+            }),
+            (_, MessageType::OrderReopened) => Ok(Notice::OrderReopened {
                 order,
-                held: ledger.awaits_payment(),
-            },
-            (_, other) => return Err(DbError::Bug(format!("{other} is queued by its command"))),
-        };
-        outbox::enqueue_notice(db, cause, self.row, notice)
+                held: after.awaits_payment(),
+            }),
+            (_, other) => Err(DbError::Bug(format!("{other} is queued by its command"))),
+        }
     }
 
-    /// Stores the new state and the splits of the refunds, and raises and ends the order's issues.
-    /// The caller stores the document of the event: the order, payment, refund or shipment.
+    /// Stores the order's new state, and raises and ends its issues. The caller stores the content
+    /// of the event: the order, payment, refund or shipment.
     pub fn save(&self, db: &mut Db, now: Timestamp) -> Result<(), DbError> {
-        let ledger = self.after();
-        order::save_state(db, self.tenant_id, self.row, ledger, now)?;
+        let after = self.after();
+        order::save_state(db, self.tenant_id, self.row, after, now)?;
+
+        // The last comparison with the ERP was about the old ledger.
         order_check::invalidate(db, self.tenant_id, &self.row.order_id, now)?;
-        if !self.before.refunds().is_empty() {
-            for row in refund::of_order(db, self.tenant_id, &self.row.order_id)? {
-                if let Some(RefundEntry { split, .. }) = ledger.refund(&row.refund_id) {
-                    refund::save_split(db, &row, split)?;
-                }
-            }
-        }
+
+        self.save_splits_of_refunds(db)?;
+
         of_erp::update(db, self.tenant_id, self.row, |issues| {
             if let Some(issue) = self.decision.by_hand.clone() {
-                decision::ask_operator(issues, issue.subject(&self.row.version.to_string()));
+                // The order's version is the subject, so each change gets an issue of its own.
+                let issue = issue.subject(&self.row.version.to_string());
+                decision::ask_operator(issues, issue);
             }
-            decision::check_repayment(issues, &self.event, ledger);
-            decision::review(issues, ledger, self.erp);
+            decision::check_repayment(issues, &self.event, after);
+            decision::review(issues, after, self.erp);
         })
+    }
+
+    /// Stores anew how each refund is split into credit, repayment and waived money. An event can
+    /// change the split of an earlier refund: reducing the order turns a credit into a repayment.
+    fn save_splits_of_refunds(&self, db: &mut Db) -> Result<(), DbError> {
+        if self.before.refunds().is_empty() {
+            return Ok(());
+        }
+
+        for stored in refund::of_order(db, self.tenant_id, &self.row.order_id)? {
+            if let Some(entry) = self.after().refund(&stored.refund_id) {
+                refund::save_split(db, &stored, &entry.split)?;
+            }
+        }
+        Ok(())
     }
 }
 
-/// Brings the issues of a locked order up to date after a change of one that they depend on.
+/// Raises and ends the issues that follow from a locked order's ledger, and makes its comparison
+/// with the ERP due again. Call this when another issue has changed, because issues depend on each
+/// other.
 pub fn review(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(), DbError> {
     let ledger = ledger::load(db, tenant_id, row)?;
     let erp = connectors::capabilities(db, tenant_id)?;
+
     let now = db.now()?;
     order_check::invalidate(db, tenant_id, &row.order_id, now)?;
+
     of_erp::update(db, tenant_id, row, |issues| {
-        decision::review(issues, &ledger, erp)
+        decision::review(issues, &ledger, erp);
     })
 }
 
-fn problem(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -> Problem {
+/// The API's error for an event that the ledger has rejected.
+fn problem_of(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -> Problem {
     let currency = &row.currency;
+
     let (code, detail) = match rejection {
-        LedgerRejection::WrongState(state) => wrong_state(state, event),
+        LedgerRejection::WrongState(state) => explain_wrong_state(state, event),
         LedgerRejection::CurrencyMismatch(other) => (
             Code::CurrencyMismatch,
             format!("The order's money is in {currency}, not in {other}."),
@@ -207,14 +232,13 @@ fn problem(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -> P
                 unpaid.normalize()
             ),
         ),
-        LedgerRejection::RefundTooHigh(rest) => (
+        LedgerRejection::RefundTooHigh(refundable) => (
             Code::RefundTooHigh,
             format!(
                 "Only {} {currency} can still be refunded.",
-                rest.normalize()
+                refundable.normalize()
             ),
         ),
-
         LedgerRejection::UnknownRefund => (
             Code::OrderClosed,
             "The order has no such refund.".to_owned(),
@@ -224,17 +248,24 @@ fn problem(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -> P
             "The order has already shipped, in part or in full.".to_owned(),
         ),
     };
+
     Problem::about_order(code, detail, &row.order_id)
 }
 
-fn wrong_state(state: OrderState, event: &LedgerEvent) -> (Code, String) {
+/// The error code and the detail for an event that cannot happen while the order is in `state`.
+fn explain_wrong_state(state: OrderState, event: &LedgerEvent) -> (Code, String) {
     use StateEvent::{CancelRequested, CancelledInErp, Withdrawn};
+
+    const ABANDONED: &str =
+        "An operator has already abandoned the order, and the ERP does not have it.";
+
     let status = Status::from(state);
-    let abandoned =
-        "An operator has already abandoned the order, and the ERP does not have it.".to_owned();
+    let is_abandoned = state == OrderState::Abandoned;
+
     match event {
-        LedgerEvent::Replaced(_) | LedgerEvent::Amended(_) if state == OrderState::Abandoned => {
-            (Code::OrderNotReplaceable, abandoned)
+        // Edits.
+        LedgerEvent::Replaced(_) | LedgerEvent::Amended(_) if is_abandoned => {
+            (Code::OrderNotReplaceable, ABANDONED.to_owned())
         }
         LedgerEvent::Replaced(_) => (
             Code::OrderNotReplaceable,
@@ -244,13 +275,16 @@ fn wrong_state(state: OrderState, event: &LedgerEvent) -> (Code, String) {
             Code::OrderNotReplaceable,
             "Only an order that the ERP has can be amended.".to_owned(),
         ),
-        LedgerEvent::State(Withdrawn(_) | CancelRequested(_) | CancelledInErp) => match state {
-            OrderState::Abandoned => (Code::OrderNotCancellable, abandoned),
-            _ => (
-                Code::OrderAlreadyCancelled,
-                format!("The order is already {status}."),
-            ),
-        },
+
+        // Cancellations.
+        LedgerEvent::State(Withdrawn(_) | CancelRequested(_) | CancelledInErp) if is_abandoned => {
+            (Code::OrderNotCancellable, ABANDONED.to_owned())
+        }
+        LedgerEvent::State(Withdrawn(_) | CancelRequested(_) | CancelledInErp) => (
+            Code::OrderAlreadyCancelled,
+            format!("The order is already {status}."),
+        ),
+
         LedgerEvent::Paid(..) => (
             Code::OrderClosed,
             format!("The order is {status}; it accepts no payments."),

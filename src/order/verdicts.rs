@@ -16,8 +16,8 @@ use crate::{after_cursor, connectors, on_db};
 /// A poll that is this far behind has stopped, even if it has recorded no error.
 const MAX_LAG: Duration = Duration::from_mins(30);
 
-/// The poll has checked a new order by this age, unless it has a backlog.
-const NEW: Duration = Duration::from_mins(10);
+/// The poll checks a new order within this time, unless the poll has a backlog.
+const FIRST_CHECK_WITHIN: Duration = Duration::from_mins(10);
 
 crate::token_enum! {
     /// Whether a tenant's orders are being compared with its ERP.
@@ -33,37 +33,45 @@ crate::token_enum! {
 
 /// Whether a tenant's orders are being compared with its ERP.
 pub fn checking(db: &mut Db, tenant_id: &TenantId) -> Result<Checking, DbError> {
-    let Some(erp) =
-        connection::find(db, tenant_id, Destination::Erp)?.filter(connectors::reports_books)
-    else {
+    let Some(erp) = connection::find(db, tenant_id, Destination::Erp)? else {
         return Ok(Checking::Unsupported);
     };
-    let is_behind = erp.polled_until.unwrap_or(erp.updated_at) + MAX_LAG < db.now()?;
-    let is_interrupted = is_behind || erp.poll_error.is_some() || erp.paused_at.is_some();
-    Ok(if is_interrupted {
-        Checking::Interrupted
-    } else {
-        Checking::Running
-    })
+    if !connectors::reports_books(&erp) {
+        return Ok(Checking::Unsupported);
+    }
+
+    // Before the first poll, the lag counts from the last change of the connection.
+    let polled_until = erp.polled_until.unwrap_or(erp.updated_at);
+    let is_behind = polled_until + MAX_LAG < db.now()?;
+    let is_failing = erp.poll_error.is_some();
+    let is_paused = erp.paused_at.is_some();
+    if is_behind || is_failing || is_paused {
+        return Ok(Checking::Interrupted);
+    }
+
+    Ok(Checking::Running)
 }
 
-/// The last check of an order, and whether checks go on.
+/// The last check of an order, and whether the tenant's orders are still being compared.
 pub fn of_order(
     db: &mut Db,
     tenant_id: &TenantId,
     order_id: &OrderId,
 ) -> Result<(Check, Checking), DbError> {
     let checking = checking(db, tenant_id)?;
-    let check = if checking == Checking::Unsupported {
-        Check {
+
+    // A stored check would be about a previous ERP, so the order counts as never checked.
+    if checking == Checking::Unsupported {
+        let never_checked = Check {
             verdict: Verdict::NotChecked,
             comparison: None,
             checked_at: None,
             due_at: None,
-        }
-    } else {
-        order_check::of_order(db, tenant_id, order_id)?
-    };
+        };
+        return Ok((never_checked, checking));
+    }
+
+    let check = order_check::of_order(db, tenant_id, order_id)?;
     Ok((check, checking))
 }
 
@@ -74,11 +82,12 @@ pub struct Window {
     pub from: Option<Timestamp>,
     /// Created before this time.
     pub to: Option<Timestamp>,
-    /// The position that it starts after.
+    /// The position in the list after which this part starts.
     pub after: Option<Cursor>,
 }
 
-/// The positions of up to `limit` orders that have figures and this verdict, newest first.
+/// The creation time and the id of up to `limit` orders in `window` that have this verdict, newest
+/// first. An order without a stored comparison is left out.
 pub fn list(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -93,6 +102,7 @@ pub fn list(
             .filter(order_checks::comparison.is_not_null())
             .select((order_checks::ordered_at, order_checks::order_id))
             .into_boxed();
+
         after_cursor!(rows, &window.after, (order_checks::ordered_at, order_checks::order_id));
         if let Some(from) = window.from {
             rows = rows.filter(order_checks::ordered_at.ge(from));
@@ -100,18 +110,21 @@ pub fn list(
         if let Some(to) = window.to {
             rows = rows.filter(order_checks::ordered_at.lt(to));
         }
-        Unprepared(rows.order((order_checks::ordered_at.desc(), order_checks::order_id.desc())).limit(limit)).load(conn)
+
+        let newest_first = (order_checks::ordered_at.desc(), order_checks::order_id.desc());
+        Unprepared(rows.order(newest_first).limit(limit)).load(conn)
     })?;
+
     Ok(found
         .into_iter()
         .map(|(created_at, id)| Cursor { created_at, id })
         .collect())
 }
 
-/// How many orders have each verdict. A difference counts at any age, other orders while they are
-/// [`RECENT`].
+/// How many orders have each verdict. An order with a difference counts at any age. Any other order
+/// counts only while it is [`RECENT`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct VerdictCounts {
     /// Recent orders that agree.
     pub agrees: i64,
     /// Orders with an open difference.
@@ -122,7 +135,7 @@ pub struct Counts {
     pub not_checked: i64,
 }
 
-impl Counts {
+impl VerdictCounts {
     /// Each verdict with its count.
     #[must_use]
     pub fn by_verdict(&self) -> [(Verdict, i64); 4] {
@@ -136,31 +149,37 @@ impl Counts {
 }
 
 /// Counts a tenant's orders by verdict.
-pub fn counts(db: &mut Db, tenant_id: &TenantId) -> Result<Counts, DbError> {
+pub fn counts(db: &mut Db, tenant_id: &TenantId) -> Result<VerdictCounts, DbError> {
     db.snapshot(|db| {
-        let since = db.now()? - RECENT;
-        let recent = orders::table
+        let recent_since = db.now()? - RECENT;
+        let recent_orders = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
-            .filter(orders::created_at.ge(since));
-        let recent: i64 = on_db!(&mut *db, conn => Unprepared(recent.count()).get_result(conn))?;
+            .filter(orders::created_at.ge(recent_since));
+        let recent: i64 =
+            on_db!(&mut *db, conn => Unprepared(recent_orders.count()).get_result(conn))?;
+
+        // Stored verdicts would be about a previous ERP.
         if checking(db, tenant_id)? == Checking::Unsupported {
-            return Ok(Counts {
+            return Ok(VerdictCounts {
                 not_checked: recent,
-                ..Counts::default()
+                ..VerdictCounts::default()
             });
         }
-        let mut count = |verdict, since| count(db, tenant_id, verdict, since);
-        let agrees = count(Verdict::Agrees, Some(since))?;
-        let others = count(Verdict::Differs, Some(since))? + count(Verdict::Accepted, Some(since))?;
-        Ok(Counts {
-            agrees,
-            differs: count(Verdict::Differs, None)?,
-            accepted: count(Verdict::Accepted, None)?,
-            not_checked: recent - agrees - others,
+
+        let recent_agrees = count(db, tenant_id, Verdict::Agrees, Some(recent_since))?;
+        let recent_differs = count(db, tenant_id, Verdict::Differs, Some(recent_since))?;
+        let recent_accepted = count(db, tenant_id, Verdict::Accepted, Some(recent_since))?;
+
+        Ok(VerdictCounts {
+            agrees: recent_agrees,
+            differs: count(db, tenant_id, Verdict::Differs, None)?,
+            accepted: count(db, tenant_id, Verdict::Accepted, None)?,
+            not_checked: recent - recent_agrees - recent_differs - recent_accepted,
         })
     })
 }
 
+/// How many orders have this verdict and were created at or after `since`. `None` counts them all.
 fn count(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -175,32 +194,39 @@ fn count(
         .get_result(conn))?)
 }
 
-/// How many orders have an open difference.
+/// How many orders have an open difference. Zero if the tenant's ERP cannot be compared.
 pub fn count_differing(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     if checking(db, tenant_id)? == Checking::Unsupported {
-        Ok(0)
-    } else {
-        count(db, tenant_id, Verdict::Differs, None)
+        return Ok(0);
     }
+
+    count(db, tenant_id, Verdict::Differs, None)
 }
 
-/// Whether older orders in the ERP still queue for their first check, as they do after an upgrade.
-/// An interrupted pass does not count, because it may never end.
+/// Whether the poll is still working through older orders that have never been checked, as it does
+/// after an upgrade.
 pub fn is_in_first_pass(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let now = db.now()?;
+
+    // One confirmed or cancelled order whose first check is overdue is enough.
     let is_its_order = orders::tenant_id
         .eq(order_checks::tenant_id)
         .and(orders::order_id.eq(order_checks::order_id));
-    let waiting: Vec<OrderId> = on_db!(&mut *db, conn => Unprepared(order_checks::table
+    let overdue: Vec<OrderId> = on_db!(&mut *db, conn => Unprepared(order_checks::table
         .inner_join(orders::table.on(is_its_order))
         .filter(order_checks::tenant_id.eq(tenant_id))
         .filter(order_checks::due_at.le(now))
         .filter(order_checks::checked_at.is_null())
-        .filter(order_checks::ordered_at.lt(now - NEW))
+        .filter(order_checks::ordered_at.lt(now - FIRST_CHECK_WITHIN))
         .filter(orders::status.eq_any([Status::Confirmed, Status::Cancelled]))
         .order(order_checks::due_at)
         .select(order_checks::order_id)
         .limit(1))
         .load(conn))?;
-    Ok(!waiting.is_empty() && checking(db, tenant_id)? == Checking::Running)
+    if overdue.is_empty() {
+        return Ok(false);
+    }
+
+    // An interrupted pass does not count, because it may never end.
+    Ok(checking(db, tenant_id)? == Checking::Running)
 }

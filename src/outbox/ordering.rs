@@ -59,7 +59,7 @@ impl OpenMessage {
     /// Whether this message lets the order's later messages go first. A bookkeeping message does,
     /// unless it is being sent: if it keeps failing, it must not hold up a refund that stops goods.
     fn goes_last(&self) -> bool {
-        self.is(MessageType::OrderSettled) && self.state != State::Leased
+        self.is(MessageType::BookkeepingDue) && self.state != State::Leased
     }
 }
 

@@ -30,7 +30,7 @@ pub fn follow_advice(world: &mut World, prefers_shop: bool) {
             None => follow(world, &issue),
         }
         world.service.recheck(&world.shop);
-        world.settle();
+        world.catch_up();
     }
 }
 
@@ -113,7 +113,7 @@ fn mend_shop(world: &mut World, advice: Advice, difference: &Difference) -> bool
     let before = world.shop.modified_at;
     world.in_shop(Webhook::Once, |shop, tick| match (advice, product) {
         (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
-        (Advice::ShipOrStrike | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
+        (Advice::ShipOrRemove | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
         (Advice::RefundOrCancelCredit, _) => shop.refund(-gap, None, tick),
         _ => {}
     });
@@ -129,7 +129,7 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
         }),
         Advice::StopDelivery => sale.is_stopped = true,
         Advice::ReleaseDelivery => sale.is_stopped = false,
-        Advice::ShipOrRefund | Advice::ShipOrStrike => {
+        Advice::ShipOrRefund | Advice::ShipOrRemove => {
             sale.restore_goods();
             sale.ship(sale.missing());
         }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use connector::erp::settlement::InvoiceWhen;
+use connector::erp::bookkeeping::InvoiceWhen;
 use fastrand::Rng;
 
 /// The most events after the purchase.

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest, InvoiceWhen};
 use connector::erp::mapping::Mappings;
-use connector::erp::settlement::{Bookkeeping, InvoiceWhen, Settlement};
 use connector::erp::{Capabilities, MessageType};
 use connector::shop::{Snapshot, Stage};
 use model::body::Body;
@@ -15,9 +15,9 @@ use model::ledger::{
 use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueList, State};
-use order_service::order::decision::{self, Decision};
+use order_service::order::bookkeeping::{self, RecordingTimes};
+use order_service::order::decision::{self, OrderDecision};
 use order_service::order::differences;
-use order_service::order::settlement::{self, History};
 use order_service::problem::Code;
 use order_service::workers::erp_sync::plan as erp_plan;
 use order_service::workers::inbox::plan::{
@@ -50,7 +50,7 @@ pub struct Service {
     /// The last snapshot that was applied.
     pub snapshot: Snapshot,
     /// The messages to the ERP, each with the ledger from which it was written.
-    pub outbox: Vec<Decision>,
+    pub outbox: Vec<OrderDecision>,
     /// Whether the shop has yet to be told of a cancellation.
     pub announces_cancellation: bool,
     pub version: i64,
@@ -59,7 +59,7 @@ pub struct Service {
     pub now: Timestamp,
     pub erp: Capabilities,
     pub bookkeeping: Bookkeeping,
-    last_settlement: Option<Settlement>,
+    last_bookkeeping: Option<BookkeepingRequest>,
     is_exported: bool,
     reopened_version: Option<i64>,
     shipped_at: Option<Timestamp>,
@@ -90,7 +90,7 @@ impl Service {
                 invoice,
                 ..Bookkeeping::default()
             },
-            last_settlement: None,
+            last_bookkeeping: None,
             is_exported: false,
             reopened_version: None,
             shipped_at: None,
@@ -103,7 +103,7 @@ impl Service {
     }
 
     fn enqueue(&mut self, message: MessageType, ledger: Ledger) {
-        self.outbox.push(Decision {
+        self.outbox.push(OrderDecision {
             ledger,
             message: Some(message),
             releases_hold: false,
@@ -337,7 +337,7 @@ impl Service {
         }
     }
 
-    fn deliver(&mut self, queued: &Decision, sale: &mut Sale) {
+    fn deliver(&mut self, queued: &OrderDecision, sale: &mut Sale) {
         let message = queued.message.unwrap();
         match message {
             MessageType::OrderCreated => {
@@ -421,20 +421,20 @@ impl Service {
         self.review();
     }
 
-    /// Sends the settlement that the last comparison calls for, and compares again.
-    pub fn settle_books(&mut self, sale: &mut Sale) {
-        let history = History {
-            began_at: self.now,
+    /// Sends the bookkeeping request that the last comparison calls for, and compares again.
+    pub fn do_bookkeeping(&mut self, sale: &mut Sale) {
+        let history = RecordingTimes {
+            order_at: self.now,
             refunds: Vec::new(),
         };
         let Some(comparison) = self.comparison.as_ref().filter(|_| self.outbox.is_empty()) else {
             return;
         };
-        let planned = settlement::plan(self.bookkeeping, &history, &self.ledger, comparison);
-        if planned.is_none() || planned == self.last_settlement {
+        let planned = bookkeeping::plan(self.bookkeeping, &history, &self.ledger, comparison);
+        if planned.is_none() || planned == self.last_bookkeeping {
             return;
         }
-        self.last_settlement = planned;
+        self.last_bookkeeping = planned;
         if self.bookkeeping.is_invoice_due(&self.ledger)
             && Some(sale.net().into()) == self.ledger.balance().net_sale()
         {

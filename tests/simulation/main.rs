@@ -46,7 +46,7 @@ fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>)
 }
 
 fn judge(world: &mut World, setup: Setup) -> Result<(), Violation> {
-    world.settle();
+    world.catch_up();
     oracle::check_issues(world)?;
     if setup.has_clerk {
         clerk::follow_advice(world, setup.prefers_shop);

@@ -122,7 +122,7 @@ impl World {
             self.service.relay(&mut self.sale);
             if let Some(sale) = &mut self.sale {
                 self.service.poll(sale);
-                self.service.settle_books(sale);
+                self.service.do_bookkeeping(sale);
             }
             if std::mem::take(&mut self.service.announces_cancellation) {
                 self.in_shop(Webhook::Once, |shop, _| {
@@ -147,7 +147,7 @@ impl World {
     }
 
     /// Lets everything arrive. The poll of the shop finds its last state.
-    pub fn settle(&mut self) {
+    pub fn catch_up(&mut self) {
         self.poll_shop();
         self.run_workers();
         // An order that differs is checked again, although nothing has changed.

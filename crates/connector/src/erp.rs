@@ -14,6 +14,7 @@ use url::Url;
 use crate::stock::{Figures, Progress};
 use crate::{Access, Failure, Receipt, Settings};
 
+pub mod bookkeeping;
 pub mod changes;
 pub mod comparison;
 pub mod line_taxes;
@@ -27,7 +28,6 @@ pub mod price;
 pub mod refund;
 pub mod sale_options;
 pub mod sandbox;
-pub mod settlement;
 mod signature;
 pub mod tax;
 pub mod text;
@@ -236,8 +236,8 @@ model::token_enum! {
         RefundCreated = "refund.created",
         /// The shop deleted a refund.
         RefundWithdrawn = "refund.withdrawn",
-        /// What is missing in the order's books is to be booked: see [`settlement`].
-        OrderSettled = "order.settled",
+        /// What is missing in the order's books is to be booked: see [`bookkeeping`].
+        BookkeepingDue = "order.settled",
     }
 }
 
@@ -260,7 +260,7 @@ impl MessageType {
     /// Whether the message goes into the queue of refunds, where it holds up no order.
     #[must_use]
     pub fn is_accounting(self) -> bool {
-        self.is_refund() || self == MessageType::OrderSettled
+        self.is_refund() || self == MessageType::BookkeepingDue
     }
 
     /// Whether only ERPs with a [capability](Capabilities) or an option for it get the message.
@@ -271,7 +271,7 @@ impl MessageType {
             MessageType::OrderReopened
                 | MessageType::OrderAmended
                 | MessageType::RefundWithdrawn
-                | MessageType::OrderSettled
+                | MessageType::BookkeepingDue
         )
     }
 }

@@ -1,6 +1,6 @@
 //! Cancelling a sales order.
 
-use connector::erp::settlement::InvoiceWhen;
+use connector::erp::bookkeeping::InvoiceWhen;
 use connector::erp::{Outgoing, value};
 use connector::{Failure, Receipt};
 use model::json::Json;

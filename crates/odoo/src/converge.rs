@@ -16,6 +16,7 @@ use rust_decimal::Decimal;
 
 use super::{SALE, Session, gone, is_draft, not_visible};
 
+mod bookkeeping;
 mod books;
 mod bundles;
 mod correction;
@@ -27,7 +28,6 @@ mod lines;
 mod outflows;
 mod payouts;
 mod position;
-mod settle;
 mod snapshot;
 mod stop;
 mod warning;
@@ -39,7 +39,7 @@ use snapshot::Sale;
 pub(super) use snapshot::{Price, figure, id_list, is_open};
 pub(super) use warning::Warning;
 
-/// What a sale is to become, and the message that occasions it.
+/// What a sale is to become, and the message that triggers the change.
 struct Goal<'a> {
     delivery: &'a Outgoing,
     ledger: Ledger,

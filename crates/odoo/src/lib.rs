@@ -610,7 +610,7 @@ impl Gateway for Odoo {
             | MessageType::OrderReopened
             | MessageType::OrderAmended
             | MessageType::RefundWithdrawn
-            | MessageType::OrderSettled
+            | MessageType::BookkeepingDue
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
@@ -648,7 +648,7 @@ impl Gateway for Odoo {
             MessageType::OrderReopened
             | MessageType::OrderAmended
             | MessageType::RefundWithdrawn
-            | MessageType::OrderSettled => Ok(None),
+            | MessageType::BookkeepingDue => Ok(None),
         }
     }
 
@@ -663,7 +663,7 @@ impl Gateway for Odoo {
             | MessageType::OrderAmended
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn => session.converge(delivery).await,
-            MessageType::OrderSettled => session.settle(delivery).await,
+            MessageType::BookkeepingDue => session.do_bookkeeping(delivery).await,
             MessageType::PaymentReceived => {
                 // Before the payment, so that finding the payment proves both.
                 session.release_hold(delivery).await?;

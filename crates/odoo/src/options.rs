@@ -1,9 +1,9 @@
 //! The options of an Odoo connection.
 
 use clap::{Args, ValueEnum};
+use connector::erp::bookkeeping::Bookkeeping;
 use connector::erp::options::{GatewayOptions, Named};
 use connector::erp::sale_options::{SaleOptions, check_names};
-use connector::erp::settlement::Bookkeeping;
 use serde::{Deserialize, Serialize};
 
 /// Only the database is required.

@@ -453,7 +453,7 @@ impl Gateway for Tryton {
             | MessageType::OrderReopened
             | MessageType::OrderAmended
             | MessageType::RefundWithdrawn
-            | MessageType::OrderSettled
+            | MessageType::BookkeepingDue
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
@@ -498,7 +498,7 @@ impl Gateway for Tryton {
             MessageType::OrderReopened
             | MessageType::OrderAmended
             | MessageType::RefundWithdrawn
-            | MessageType::OrderSettled => Ok(None),
+            | MessageType::BookkeepingDue => Ok(None),
             MessageType::OrderCancelled => {
                 let sale = session
                     .find(&delivery.reference)
@@ -533,7 +533,7 @@ impl Gateway for Tryton {
             MessageType::OrderReopened => session.reopen(delivery).await,
             other @ (MessageType::OrderAmended
             | MessageType::RefundWithdrawn
-            | MessageType::OrderSettled) => Err(unsupported(other)),
+            | MessageType::BookkeepingDue) => Err(unsupported(other)),
         };
         match result {
             Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => {

@@ -7,12 +7,12 @@ use model::payment::Payment;
 
 use super::plan::{OurPayment, SaleFacts};
 use crate::connectors;
-use crate::connectors::settlement::Bookkeeping;
+use crate::connectors::bookkeeping::Bookkeeping;
 use crate::db::{self, Db, DbError, Timestamp};
 use crate::idempotency::Retention;
 use crate::issues::{self, Issue, IssueCode, of_erp};
-use crate::order::lifecycle::{self, Backlog};
-use crate::order::settlement::{Compared, Progress};
+use crate::order::bookkeeping::{BookkeepingProgress, ComparedOrder};
+use crate::order::lifecycle::{self, ErpBacklog};
 use crate::order::{differences, ledger};
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, OrderRow};
@@ -38,7 +38,7 @@ pub struct Ours {
     /// Its last check, if this ERP's orders are checked.
     pub check: Option<Check>,
     read_at: Timestamp,
-    backlog: Backlog,
+    backlog: ErpBacklog,
     has_issues: bool,
 }
 
@@ -99,7 +99,7 @@ impl Ours {
                 order_id: row.order_id.clone(),
                 ledger,
                 erased: row.erased_at.is_some(),
-                is_current: backlog != Backlog::Pending,
+                is_current: backlog != ErpBacklog::Pending,
                 payments,
             };
             let has_issues =
@@ -124,9 +124,9 @@ impl Ours {
             .check
             .as_ref()
             .and_then(|check| check.comparison.as_ref());
-        let is_settled = self.backlog == Backlog::Empty
+        let is_up_to_date = self.backlog == ErpBacklog::Empty
             && (ledger.state().is_in_erp() || ledger.state().is_cancelled());
-        (is_settled && (last.is_some() || self.row.created_at >= erp.created_at))
+        (is_up_to_date && (last.is_some() || self.row.created_at >= erp.created_at))
             .then(|| ledger.compare_without_sale(last.and_then(|last| last.books.as_ref())))
     }
 
@@ -169,17 +169,17 @@ impl Ours {
             let ledger = ledger::load(db, tenant_id, &order)?;
             let capabilities = connectors::capabilities(db, tenant_id)?;
             let is_order_unchanged = order.version == self.row.version;
-            let settlement = match &comparison {
+            let bookkeeping = match &comparison {
                 Some(comparison) if is_order_unchanged => {
-                    let compared = Compared {
+                    let compared = ComparedOrder {
                         tenant_id,
                         order: &order,
                         ledger: &ledger,
                         comparison,
                     };
-                    compared.settle(db, Bookkeeping::read(&erp.options), retention)?
+                    compared.queue_bookkeeping(db, Bookkeeping::read(&erp.options), retention)?
                 }
-                _ => Progress::Waiting,
+                _ => BookkeepingProgress::Waiting,
             };
             check.verdict = Verdict::NotChecked;
             of_erp::update(db, tenant_id, &order, |issues| {
@@ -192,7 +192,7 @@ impl Ours {
                     parcels,
                 );
                 if let Some(comparison) = &comparison {
-                    let has_dead_letter = self.backlog == Backlog::DeadLetter;
+                    let has_dead_letter = self.backlog == ErpBacklog::DeadLetter;
                     check.verdict = differences::review(
                         issues,
                         comparison,
@@ -200,7 +200,7 @@ impl Ours {
                         capabilities,
                         has_dead_letter,
                     );
-                    settlement.review(issues, check.verdict);
+                    bookkeeping.review(issues, check.verdict);
                 }
             })?;
             if self.check.is_none() {
@@ -213,7 +213,8 @@ impl Ours {
                     ..check
                 };
             }
-            check = if order.version == self.row.version && !matches!(settlement, Progress::Queued)
+            check = if order.version == self.row.version
+                && !matches!(bookkeeping, BookkeepingProgress::Queued)
             {
                 Check {
                     due_at: self.next_check(&check, now),
@@ -232,7 +233,7 @@ impl Ours {
 
     fn next_check(&self, check: &Check, now: Timestamp) -> Option<Timestamp> {
         let unchanged_for = (now - self.row.updated_at).to_std().unwrap_or_default();
-        if check.verdict == Verdict::Differs || self.backlog != Backlog::Empty {
+        if check.verdict == Verdict::Differs || self.backlog != ErpBacklog::Empty {
             Some(now + unchanged_for.min(SOON))
         } else {
             // The ERP does not report the deletion of a draft, which can wait until the quarter ends.

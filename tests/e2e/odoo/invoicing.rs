@@ -249,7 +249,7 @@ on_postgres! {
         }
     }
 
-    async fn payouts_of_one_settlement_are_no_duplicates_of_each_other(world: World) {
+    async fn payouts_of_one_message_are_no_duplicates_of_each_other(world: World) {
         let firm = Firm::open(&world);
         firm.connect(&["--pay-out-refunds"]);
         let order_id = firm.sell("1", ON_ORDER).await;

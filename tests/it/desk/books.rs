@@ -2,7 +2,7 @@
 
 use order_service::api::search;
 use order_service::commands::amend_order::AmendOrder;
-use order_service::order::verdicts::{self, Counts};
+use order_service::order::verdicts::{self, VerdictCounts};
 use order_service::workers::collector;
 use serde_json::json;
 
@@ -31,7 +31,7 @@ async fn assert_lists(world: &World, query: &str, expected: &[&str]) {
     );
 }
 
-fn counts(world: &World) -> Counts {
+fn counts(world: &World) -> VerdictCounts {
     verdicts::counts(&mut connect(world.database()), TENANT).expect("the database works")
 }
 
@@ -49,7 +49,7 @@ on_both_databases! {
         world.database().execute(&format!("UPDATE orders SET created_at = '2020-01-15 12:00:00' WHERE order_id = '{old}'"));
         check(&world, &old, "INV/1", "27");
         check(&world, &right, "INV/2", "30");
-        assert_eq!(counts(&world), Counts { agrees: 1, differs: 1, accepted: 0, not_checked: 1 });
+        assert_eq!(counts(&world), VerdictCounts { agrees: 1, differs: 1, accepted: 0, not_checked: 1 });
         assert_eq!(gauge(&world, "orders_verdicts", &["acme", "differs"]), Some(1));
         assert_eq!(gauge(&world, "orders_stuck_differences", &["acme"]), Some(1));
         for (query, order_id) in [("verdict=differs", &old), ("verdict=agrees", &right), ("verdict=not_checked", &new), ("q=inv/1", &old)] {
@@ -73,7 +73,7 @@ on_both_databases! {
         assert_shows(&operator.page("/desk").await, &[">Unknown</span>", "The ERP is not being read"]);
         for kind in ["tryton", "webhook", "sandbox"] {
             world.database().execute(&format!("UPDATE connections SET kind = '{kind}'"));
-            assert_eq!(counts(&world), Counts { not_checked: 2, ..Counts::default() });
+            assert_eq!(counts(&world), VerdictCounts { not_checked: 2, ..VerdictCounts::default() });
             assert_lists(&world, "verdict=agrees", &[]).await;
             assert_eq!(world.shop().get(&path).await.expect(200).json()["verdict"], "not_checked");
         }

@@ -39,7 +39,7 @@ impl Trial<'_> {
                     r#""order":{{"customerId":"cus_1","items":[{{"sku":"{sku}","qty":2}}],"currency":"EUR"}}"#
                 ),
             ),
-            MessageType::OrderSettled => (
+            MessageType::BookkeepingDue => (
                 "settlement",
                 r#""settlement":{"invoices":true,"figures":"0"}"#.to_owned(),
             ),

@@ -14,7 +14,7 @@ use model::time::{Timestamp, from_rfc3339};
 use rust_decimal::Decimal;
 
 use super::MessageType;
-use super::settlement::Settlement;
+use super::bookkeeping::BookkeepingRequest;
 use super::value::records;
 
 /// The fields of a payload that follow `type`, `reference`, `orderId` and `occurredAt`.
@@ -72,7 +72,7 @@ pub enum Notice<'a> {
     /// The shop deleted a refund.
     RefundWithdrawn(RefundNotice<'a>),
     /// The order's books may lack something.
-    OrderSettled(&'a Settlement),
+    BookkeepingDue(&'a BookkeepingRequest),
 }
 
 /// A refund, with all that its credit note is derived from.
@@ -99,7 +99,7 @@ impl Notice<'_> {
             Notice::PaymentReceived { .. } => MessageType::PaymentReceived,
             Notice::RefundCreated(_) => MessageType::RefundCreated,
             Notice::RefundWithdrawn(_) => MessageType::RefundWithdrawn,
-            Notice::OrderSettled(_) => MessageType::OrderSettled,
+            Notice::BookkeepingDue(_) => MessageType::BookkeepingDue,
         }
     }
 
@@ -138,7 +138,7 @@ impl Notice<'_> {
                 }
                 fields
             }
-            Notice::OrderSettled(settlement) => vec![("settlement", settlement.to_json())],
+            Notice::BookkeepingDue(request) => vec![("settlement", request.to_json())],
             Notice::RefundCreated(notice) => notice.fields(),
             Notice::RefundWithdrawn(notice) => RefundNotice {
                 refund: &without_reason(notice.refund),
@@ -236,8 +236,8 @@ pub struct Content {
     /// Whether this payment or amendment ends the order's wait for its payment. The payload then
     /// includes the order.
     pub releases_hold: bool,
-    /// What is to be settled.
-    pub settlement: Option<Settlement>,
+    /// What is to be booked. The payload has it under its older name, `settlement`.
+    pub bookkeeping: Option<BookkeepingRequest>,
 }
 
 impl Content {
@@ -260,7 +260,7 @@ impl Content {
                 .collect(),
             held: flag("held"),
             releases_hold: flag("releasesHold"),
-            settlement: payload.get("settlement").and_then(Settlement::read),
+            bookkeeping: payload.get("settlement").and_then(BookkeepingRequest::read),
         }
     }
 }

@@ -198,7 +198,7 @@ impl Gateway for Sandbox {
             | MessageType::PaymentReceived
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn
-            | MessageType::OrderSettled => Ok(Receipt::created(None)),
+            | MessageType::BookkeepingDue => Ok(Receipt::created(None)),
         }
     }
 }

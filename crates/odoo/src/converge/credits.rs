@@ -83,7 +83,7 @@ pub(super) fn plan<'a>(
     entries.sort_by_key(|entry| (sale.books.note_of(entry).is_none(), entry.id.is_some()));
     let notes: Vec<Missing<'_>> = entries
         .into_iter()
-        .filter_map(|entry| planner.settle(entry))
+        .filter_map(|entry| planner.offset_credit(entry))
         .collect();
 
     let mut correction = Correction::default();
@@ -158,7 +158,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Sets a refund's credit against what Odoo has. Returns its credit note, if that is to be made.
-    fn settle(&mut self, entry: &'a RefundEntry) -> Option<Missing<'a>> {
+    fn offset_credit(&mut self, entry: &'a RefundEntry) -> Option<Missing<'a>> {
         let links = self.assign_goods(entry);
         let credit = entry.credited();
         let items = entry.split.items.clone();

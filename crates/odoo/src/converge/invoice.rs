@@ -4,7 +4,7 @@
 //! invoice has, so neither a repeated request nor a clerk at the same moment can double it.
 
 use connector::Failure;
-use connector::erp::settlement::{Settlement, has_shipped};
+use connector::erp::bookkeeping::{BookkeepingRequest, has_shipped};
 use connector::erp::{comparison, value};
 use rust_decimal::Decimal;
 use serde_json::json;
@@ -24,11 +24,11 @@ impl Session<'_> {
     pub(super) async fn invoice(
         &self,
         goal: &Goal<'_>,
-        settlement: &Settlement,
+        request: &BookkeepingRequest,
         sale: &mut Sale,
     ) -> Result<bool, Failure> {
         let mut is_locked = false;
-        let is_due = settlement.invoices
+        let is_due = request.invoices
             && sale.is_confirmed()
             && !is_taken_over(&sale.books)
             && self.options.bookkeeping.is_invoice_due(&goal.ledger);
@@ -49,7 +49,7 @@ impl Session<'_> {
                 is_locked |= self.post(goal, sale.id, invoice).await?;
             }
         }
-        while let Some(place) = next_credit_note(goal, settlement, &sale.books) {
+        while let Some(place) = next_credit_note(goal, request, &sale.books) {
             let invoiced_on = sale
                 .books
                 .invoices()
@@ -266,7 +266,7 @@ fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
 }
 
 /// The place of a draft of ours that posted invoices cover.
-fn next_credit_note(goal: &Goal<'_>, settlement: &Settlement, books: &Books) -> Option<usize> {
+fn next_credit_note(goal: &Goal<'_>, request: &BookkeepingRequest, books: &Books) -> Option<usize> {
     books
         .invoices()
         .find(|invoice| invoice.status == Status::Posted)?;
@@ -277,10 +277,8 @@ fn next_credit_note(goal: &Goal<'_>, settlement: &Settlement, books: &Books) -> 
         .map(|document| document.sign() * document.total)
         .sum();
     let is_ours = |note: &Document| match &note.kind {
-        Kind::Refund(refund_id) => {
-            settlement.invoices || settlement.credit_notes.contains(refund_id)
-        }
-        Kind::Correction => settlement.invoices,
+        Kind::Refund(refund_id) => request.invoices || request.credit_notes.contains(refund_id),
+        Kind::Correction => request.invoices,
         Kind::Invoice | Kind::Reversal | Kind::Manual => false,
     };
     books

@@ -1,7 +1,7 @@
 //! What `erp check` says about invoicing and payouts.
 
 use connector::Failure;
-use connector::erp::settlement::InvoiceWhen;
+use connector::erp::bookkeeping::InvoiceWhen;
 use serde_json::{Value, json};
 
 use crate::Session;

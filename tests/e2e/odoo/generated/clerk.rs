@@ -190,7 +190,7 @@ fn mend_shop(shop: &mut Shop, tick: i64, advice: Advice, difference: &Difference
             shop.pay(tick);
         }
         (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
-        (Advice::ShipOrStrike | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
+        (Advice::ShipOrRemove | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
         (Advice::RefundOrCancelCredit | Advice::InvoiceAgainOrRefund, _) => {
             shop.refund(-gap, None, tick)
         }
@@ -208,7 +208,7 @@ fn mend_odoo(play: &mut Play<'_>, advice: Advice, difference: &Difference) {
         Advice::ReleaseDelivery => {
             play.in_odoo(|sale| sale.play(Event::EditInErp(ErpEdit::Confirm)))
         }
-        Advice::ShipOrRefund | Advice::ShipOrStrike => {
+        Advice::ShipOrRefund | Advice::ShipOrRemove => {
             ship_more(play, name, -whole(difference.gap()))
         }
         Advice::TakeBackOrAdd => {

@@ -1,6 +1,6 @@
 //! Orders whose personal data the shop has removed.
 
-use order_service::order::erase::{Target, erase};
+use order_service::order::erase::{EraseTarget, erase};
 use serde_json::{Value, json};
 
 use super::{codes, expire, has_only};
@@ -38,7 +38,7 @@ on_either_database! {
             expire(&world);
         }
         let order = Capture::read("01b").json();
-        let customer = Target::Customer(order["billing"]["email"].as_str().expect("an address"));
+        let customer = EraseTarget::Customer(order["billing"]["email"].as_str().expect("an address"));
         assert_eq!(erase(&mut connect(world.database()), TENANT, customer, "Request 1").expect("nothing is open"), 1);
     }
 

@@ -1,4 +1,4 @@
-//! Settling an order's books: invoicing it, posting its credit notes, paying its refunds out, and
+//! The bookkeeping of an order: invoicing it, posting its credit notes, paying its refunds out, and
 //! matching all of these with its payments.
 
 use clap::{Args, ValueEnum};
@@ -109,15 +109,15 @@ pub enum InvoiceWhen {
 const MAX_REFUNDS: usize = 1_000;
 
 model::body! {
-    /// The part of an order's books that is the service's to settle. Staff keep the rest.
-    pub struct Settlement {
+    /// The part of an order's books that the service is to book. Staff keep the rest.
+    pub struct BookkeepingRequest {
         /// Whether that includes its invoices, and all their credit notes.
         invoices: bool,
         /// The ids of the refunds whose credit notes are posted in any case.
         credit_notes: List<Text<1, 64>, 0, MAX_REFUNDS>,
         /// The ids of the refunds that are paid out.
         payouts: List<Text<1, 64>, 0, MAX_REFUNDS>,
-        /// A digest of both sides' figures. The same figures are settled once.
+        /// A digest of both sides' figures. The same figures cause only one request.
         figures: Text<1, 64>,
     }
 }

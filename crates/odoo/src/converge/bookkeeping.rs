@@ -1,4 +1,4 @@
-//! Settles the books of a sale: invoice, post, pay out, match.
+//! The bookkeeping of a sale: invoice, post, pay out, match.
 //!
 //! Each step reads what Odoo has, whoever has made it, and writes what is missing. What stays undone
 //! without an error is reported by the next poll.
@@ -17,20 +17,20 @@ use super::{Goal, Problems};
 use crate::{Session, linked_id};
 
 impl Session<'_> {
-    pub(crate) async fn settle(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        match self.settle_once(delivery).await {
+    pub(crate) async fn do_bookkeeping(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        match self.do_bookkeeping_once(delivery).await {
             // Odoo also rejects a step that staff or a late request have taken since we read the sale.
-            Err(Failure::Rejected(_)) => self.settle_once(delivery).await,
+            Err(Failure::Rejected(_)) => self.do_bookkeeping_once(delivery).await,
             other => other,
         }
     }
 
-    async fn settle_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+    async fn do_bookkeeping_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let unreadable =
             || Failure::Rejected("the stored message does not say what to settle".to_owned());
-        let settlement = delivery
+        let request = delivery
             .content
-            .settlement
+            .bookkeeping
             .as_ref()
             .ok_or_else(unreadable)?;
         let goal = Goal::of(delivery)?;
@@ -41,11 +41,11 @@ impl Session<'_> {
         if problems.catch(self.check_may_credit().await)?.is_some() {
             if bookkeeping.invoice.is_some() {
                 is_locked |=
-                    problems.catch(self.invoice(&goal, settlement, &mut sale).await)? == Some(true);
+                    problems.catch(self.invoice(&goal, request, &mut sale).await)? == Some(true);
             }
-            if bookkeeping.pay_out_refunds && !settlement.payouts.is_empty() {
+            if bookkeeping.pay_out_refunds && !request.payouts.is_empty() {
                 let paid_out = self
-                    .pay_out(&goal, &settlement.payouts, &sale, &mut problems)
+                    .pay_out(&goal, &request.payouts, &sale, &mut problems)
                     .await;
                 is_locked |= problems.catch(paid_out)? == Some(true);
             }
