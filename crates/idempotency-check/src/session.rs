@@ -115,7 +115,7 @@ impl<'a> Session<'a> {
             "new key",
             &self.client.new_request(),
             deadline,
-            is_unsettled,
+            is_inconclusive,
         )?;
         if response.is_success() {
             Ok(())
@@ -128,7 +128,7 @@ impl<'a> Session<'a> {
     pub fn retry(&mut self, request: &Request, deadline: Instant) -> Result<Response, Error> {
         let already_done = self.options.already_done;
         self.send_while("retry", request, deadline, |result| {
-            is_unsettled(result)
+            is_inconclusive(result)
                 && !result
                     .as_ref()
                     .is_ok_and(|response| Some(response.status) == already_done)
@@ -383,6 +383,6 @@ pub fn run_hook(option: &'static str, hook: &Hook<'_>) -> Result<String, Error> 
     })
 }
 
-fn is_unsettled(result: &io::Result<Response>) -> bool {
+fn is_inconclusive(result: &io::Result<Response>) -> bool {
     result.as_ref().map_or(true, Response::is_temporary)
 }
