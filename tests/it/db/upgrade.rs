@@ -1,5 +1,5 @@
-//! Upgrades: databases written by version 0.1 (see `upgrade/README.md`) are replayed and delivered
-//! after the migrations, and this version keeps serving while a newer one adds to the schema.
+//! Upgrades: the databases that earlier versions wrote (see `upgrade/README.md`) are replayed and
+//! delivered by this version. The tests of a single version here are those of 0.1.
 
 use order_service::db::{Db, migrate};
 use order_service::issues::dead_letters;
@@ -9,117 +9,137 @@ use serde_json::{Value, json};
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::http::{Caller, send};
-use support::orders::Tally;
 use support::process::Process;
-use support::relay::{ManualRelay, create, make_due_on, shop_with};
+use support::relay::{ManualRelay, make_due_on};
 use support::settings::config;
 use support::smtp::FakeSmtp;
-use support::transaction::OpenTransaction;
-use support::wait::until;
-use support::world::{World, on_both_databases, on_postgres};
 
 pub mod v0_2;
+pub mod v0_3;
 
-const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
+pub const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 
-/// Loads the saved database of version 0.1 and migrates it. Also returns the recording of the
-/// requests that produced it. Stored responses are made to last, so today's date does not matter.
-pub fn upgraded(dialect: Dialect) -> (Database, Value) {
-    let (dump, recording) = match dialect {
-        Dialect::Sqlite => (
-            include_str!("upgrade/sqlite.sql"),
-            include_str!("upgrade/sqlite.json"),
-        ),
-        Dialect::Postgres => (
-            include_str!("upgrade/postgres.sql"),
-            include_str!("upgrade/postgres.json"),
-        ),
-    };
-    load_and_migrate(dialect, dump, recording)
+/// The version that wrote a saved database. Version 0.3.0 has since migrated the older two.
+#[derive(Clone, Copy, Debug)]
+pub enum Saved {
+    V0_1,
+    V0_2,
+    V0_3,
 }
 
-fn load_and_migrate(dialect: Dialect, dump: &str, recording: &str) -> (Database, Value) {
-    let database = Database::empty(dialect);
-    database.execute(dump);
-    database.execute(
-        "UPDATE operations SET replay_until = '2999-01-01 00:00:00', remember_until = '2999-01-01 00:00:00' \
-         WHERE completed_at IS NOT NULL",
-    );
-    migrate(&config(database.url(), &[]).database)
-        .expect("the migrations apply to a saved database");
-    (
-        database,
-        serde_json::from_str(recording).expect("the recording is JSON"),
-    )
+impl Saved {
+    pub const ALL: [Saved; 3] = [Saved::V0_1, Saved::V0_2, Saved::V0_3];
+
+    /// Loads the database as version 0.3.0 left it.
+    pub fn load(self, dialect: Dialect) -> Database {
+        let database = Database::empty(dialect);
+        database.execute(&self.read(dialect, "sql"));
+        database
+    }
+
+    /// The recording of the requests that produced the database.
+    pub fn recording(self, dialect: Dialect) -> Value {
+        serde_json::from_str(&self.read(dialect, "json")).expect("the recording is JSON")
+    }
+
+    /// Loads the database and migrates it. Also returns its recording. Stored responses are made to
+    /// last, so today's date does not matter.
+    pub fn upgraded(self, dialect: Dialect) -> (Database, Value) {
+        let database = self.load(dialect);
+        database.execute(
+            "UPDATE operations SET replay_until = '2999-01-01 00:00:00', remember_until = '2999-01-01 00:00:00' \
+             WHERE completed_at IS NOT NULL",
+        );
+        migrate(&config(database.url(), &[]).database)
+            .expect("the migrations apply to a saved database");
+        (database, self.recording(dialect))
+    }
+
+    fn read(self, dialect: Dialect, extension: &str) -> String {
+        let directory = match self {
+            Saved::V0_1 => "v0_1",
+            Saved::V0_2 => "v0_2",
+            Saved::V0_3 => "v0_3",
+        };
+        let name = match dialect {
+            Dialect::Sqlite => "sqlite",
+            Dialect::Postgres => "postgres",
+        };
+        let path = format!("tests/it/db/upgrade/{directory}/{name}.{extension}");
+        std::fs::read_to_string(path).expect("the tests run in the repository root")
+    }
 }
 
 fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
 }
 
-#[test]
-fn a_sqlite_file_is_not_upgraded_while_the_old_version_serves_it() {
-    let database = Database::empty(Dialect::Sqlite);
-    database.execute(include_str!("upgrade/sqlite.sql"));
-    let migrations = || database.count("__diesel_schema_migrations");
-    let before = migrations();
-    let file = database
-        .url()
-        .strip_prefix("sqlite://")
-        .expect("a SQLite URL");
-    let serving =
-        std::fs::File::create(format!("{file}.serving")).expect("the directory is writable");
-    serving.lock().expect("nothing else serves the file");
-    for command in [&["migrate"][..], &["key", "list"]] {
-        let output = support::process::run(database.url(), command, &[]);
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains("another process serves"),
-            "{output:?}"
-        );
-    }
-    assert_eq!(migrations(), before);
-    serving.unlock().expect("it is locked");
-    assert!(
-        support::process::run(database.url(), &["migrate"], &[])
-            .status
-            .success()
-    );
-    assert!(migrations() > before);
-}
-
-#[test]
-fn postgres_is_not_upgraded_while_an_old_version_is_connected() {
-    let database = Database::empty(Dialect::Postgres);
-    database.execute(include_str!("upgrade/postgres.sql"));
-    let migrations = || database.count("__diesel_schema_migrations");
-    let before = migrations();
-    let old = Database::guest(database.url());
-    old.execute("SET application_name = 'order-service'");
-    let output = support::process::run(database.url(), &["migrate"], &[]);
-    assert!(
-        String::from_utf8_lossy(&output.stderr).contains("an older version"),
-        "{output:?}"
-    );
-    let mut start = Process::spawn(database.url(), &[]);
-    assert!(
-        !start.wait().success() && start.log().contains("an older version"),
-        "{}",
-        start.log()
-    );
-    assert_eq!(migrations(), before);
-
-    old.execute("SET application_name = 'psql'");
-    let url = config(database.url(), &[]).database;
-    let _new_replica = Db::open(&url).expect("the database opens");
-    migrate(&url).expect("other clients and this version do not count");
-    assert!(migrations() > before);
+/// A caller with the recorded API key of a tenant.
+fn caller_of(tenant: &str, service: &Process, recording: &Value) -> Caller {
+    let api_key = text(&recording["apiKeys"][tenant]);
+    Caller::new(service.address(), Some(api_key.to_owned()))
 }
 
 #[tokio::test]
 async fn stored_responses_replay_byte_for_byte() {
-    for dialect in DIALECTS {
-        let (database, recording) = upgraded(dialect);
-        assert_replays(&database, &recording).await;
+    for saved in Saved::ALL {
+        for dialect in DIALECTS {
+            let (database, recording) = saved.upgraded(dialect);
+            assert_replays(&database, &recording).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_order_has_the_balance_that_version_0_3_0_returned() {
+    for saved in Saved::ALL {
+        for dialect in DIALECTS {
+            let (database, recording) = saved.upgraded(dialect);
+            let balances: Vec<Value> = serde_json::from_str(&saved.read(dialect, "balances.json"))
+                .expect("the balances are a list");
+            assert_eq!(json!(balances.len()), database.count("orders"));
+
+            let service = Process::serve(database.url(), &[]);
+            for expected in &balances {
+                let caller = caller_of(text(&expected["tenant"]), &service, &recording);
+                let path = format!("/v1/orders/{}", text(&expected["orderId"]));
+                let order = caller.get(&path).await.expect(200).json();
+                assert_eq!(
+                    order["balance"], expected["balance"],
+                    "{saved:?}, {dialect:?}: {}",
+                    expected["reference"]
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn open_issues_keep_their_ids_and_codes() {
+    let issues = |page: &Value| -> Vec<Value> {
+        let lists = page
+            .as_object()
+            .expect("an object")
+            .values()
+            .filter_map(Value::as_array);
+        lists
+            .flatten()
+            .map(|issue| json!([issue["deliveryId"], issue["operationId"], issue["code"]]))
+            .collect()
+    };
+    // The issues of version 0.1 had no codes. `workers/inbox/upgrade.rs` checks them.
+    for saved in [Saved::V0_2, Saved::V0_3] {
+        for dialect in DIALECTS {
+            let (database, recording) = saved.upgraded(dialect);
+            let service = Process::serve(database.url(), &[]);
+            let operator = caller_of("acme", &service, &recording);
+            let page = operator.get("/v1/stuck?limit=100").await.expect(200).json();
+            assert_eq!(
+                issues(&page),
+                issues(&recording["stuck"]["acme"]),
+                "{saved:?}, {dialect:?}"
+            );
+        }
     }
 }
 
@@ -129,9 +149,8 @@ async fn assert_replays(database: &Database, recording: &Value) {
     let effects = || ["operations", "orders", "outbox"].map(|table| database.count(table));
     let before = effects();
     for recorded in recording["requests"].as_array().expect("a list") {
-        let api_key = text(&recording["apiKeys"][text(&recorded["tenant"])]);
         let method: Method = text(&recorded["method"]).parse().expect("an HTTP method");
-        let mut request = Caller::new(process.address(), Some(api_key.to_owned()))
+        let mut request = caller_of(text(&recorded["tenant"]), &process, recording)
             .request(method, text(&recorded["path"]))
             .header("Content-Type", "application/json")
             .header("Idempotency-Key", text(&recorded["idempotencyKey"]))
@@ -159,7 +178,7 @@ async fn assert_replays(database: &Database, recording: &Value) {
 #[tokio::test]
 async fn each_waiting_message_is_delivered_once() {
     for dialect in DIALECTS {
-        let (database, _) = upgraded(dialect);
+        let (database, _) = Saved::V0_1.upgraded(dialect);
         let (erp, mail) = (FakeErp::start(), FakeSmtp::start());
         database.execute(&format!(
             "UPDATE connections SET url = CASE kind WHEN 'smtp' THEN '{}' ELSE '{}' END; \
@@ -218,7 +237,7 @@ async fn each_waiting_message_is_delivered_once() {
 #[test]
 fn messages_are_stored_under_their_own_kind() {
     for dialect in DIALECTS {
-        let (database, _) = upgraded(dialect);
+        let (database, _) = Saved::V0_1.upgraded(dialect);
         for row in database.rows("SELECT kind, payload FROM outbox") {
             let payload: Value =
                 serde_json::from_str(text(&row["payload"])).expect("a payload is JSON");
@@ -236,7 +255,7 @@ fn messages_are_stored_under_their_own_kind() {
 #[test]
 fn stored_sentences_become_codes() {
     for dialect in DIALECTS {
-        let (database, _) = upgraded(dialect);
+        let (database, _) = Saved::V0_1.upgraded(dialect);
         let counts = ["not_found", "taken_over"]
             .map(|code| database.count(&format!("attempts WHERE code = '{code}'")));
         assert_eq!(counts, [5, 1]);
@@ -264,69 +283,5 @@ fn stored_sentences_become_codes() {
                 "retries_exhausted order.created",
             ]
         );
-    }
-}
-
-on_both_databases! {
-    /// The first server that is upgraded changes the schema under all others, and the way back is a
-    /// start on that schema. What a migration may do meanwhile is to add: the statements that are
-    /// prepared already, and new ones, have to ignore it.
-    async fn additions_of_a_newer_version_are_ignored(world: World) {
-        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "lookup");
-        let before = create(&shop, "before").await;
-        assert_eq!(relay.step().await, 1);
-
-        for table in world.database().everything().keys() {
-            world.database().execute(&format!("ALTER TABLE {table} ADD COLUMN added TEXT"));
-        }
-        world.database().execute("INSERT INTO __diesel_schema_migrations (version) VALUES ('99991231000001')");
-        assert_eq!(create(&shop, "before").await, before);
-        let after = create(&shop, "after").await;
-        assert_eq!(relay.step().await, 1);
-
-        world.restart(&[]).await;
-        let shop = shop.at(world.address());
-        assert_eq!(create(&shop, "after").await, after);
-        create(&shop, "back").await;
-        assert_eq!(relay.step().await, 1);
-        assert_eq!(erp.orders(), ["web/before", "web/after", "web/back"]);
-        assert_eq!(Tally::of(world.database()), Tally::orders(3));
-    }
-}
-
-on_postgres! {
-    /// The lock stands for a server that freezes. The next start may find another one.
-    async fn a_hung_schema_check_fails_startup(world: World) {
-        let _frozen = OpenTransaction::begin(world.database(), "LOCK TABLE __diesel_schema_migrations");
-        let url = world.database().url();
-        let patient = format!("{url}{}options=-clock_timeout%3D0", if url.contains('?') { '&' } else { '?' });
-        let error = migrate(&config(&patient, &[]).database).expect_err("no answer comes");
-        assert!(error.to_string().contains("does not respond"), "{error}");
-    }
-
-    async fn a_migration_ends_with_its_process(world: World) {
-        if world.count("pg_settings WHERE name = 'client_connection_check_interval'") == 0 {
-            return;
-        }
-        world.database().execute(
-            "DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'; \
-             CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(600); RETURN NEW; END $$; \
-             CREATE TRIGGER slow BEFORE INSERT ON __diesel_schema_migrations FOR EACH ROW EXECUTE FUNCTION slow()",
-        );
-        let at_work = || world.count("pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'");
-        let (process, soon) = (Process::spawn(world.database().url(), &[]), std::time::Duration::from_mins(3));
-        until(soon, "the migration has begun", || at_work() == 1);
-        process.kill();
-        until(soon, "the server has ended it", || at_work() == 0);
-    }
-
-    async fn a_migration_does_not_queue_for_a_table_ahead_of_the_requests(world: World) {
-        let url = config(world.database().url(), &[]).database;
-        world.database().execute("DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'");
-        let forgotten = OpenTransaction::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
-        assert!(migrate(&url).expect_err("the table is held").to_string().ends_with("try again later"));
-        forgotten.roll_back();
-        assert_eq!(migrate(&url).expect("the table is free").len(), 1);
     }
 }

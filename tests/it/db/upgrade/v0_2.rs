@@ -4,72 +4,17 @@ use order_service::order::ledger;
 use order_service::store::order;
 use serde_json::{Value, json};
 
-use super::{DIALECTS, assert_replays, load_and_migrate, text};
+use super::{DIALECTS, Saved};
 use crate::workers::retention::connect;
-use support::database::{Database, Dialect};
 use support::erp::FakeErp;
-use support::http::Caller;
-use support::process::Process;
 use support::relay::{ManualRelay, make_due_on};
 use support::woocommerce::CHANNEL;
 use support::world::TENANT;
 
-/// Like [`super::upgraded`], for version 0.2.0.
-pub fn upgraded(dialect: Dialect) -> (Database, Value) {
-    let (dump, recording) = match dialect {
-        Dialect::Sqlite => (
-            include_str!("v0_2/sqlite.sql"),
-            include_str!("v0_2/sqlite.json"),
-        ),
-        Dialect::Postgres => (
-            include_str!("v0_2/postgres.sql"),
-            include_str!("v0_2/postgres.json"),
-        ),
-    };
-    load_and_migrate(dialect, dump, recording)
-}
-
-#[tokio::test]
-async fn stored_responses_replay_byte_for_byte() {
-    for dialect in DIALECTS {
-        let (database, recording) = upgraded(dialect);
-        assert_replays(&database, &recording).await;
-    }
-}
-
-#[tokio::test]
-async fn open_issues_keep_their_ids_and_codes() {
-    let issues = |page: &Value| -> Vec<Value> {
-        let lists = page
-            .as_object()
-            .expect("an object")
-            .values()
-            .filter_map(Value::as_array);
-        lists
-            .flatten()
-            .map(|issue| json!([issue["deliveryId"], issue["operationId"], issue["code"]]))
-            .collect()
-    };
-    for dialect in DIALECTS {
-        let (database, recording) = upgraded(dialect);
-        let service = Process::serve(database.url(), &[]);
-        let operator = Caller::new(
-            service.address(),
-            Some(text(&recording["apiKeys"]["acme"]).to_owned()),
-        );
-        let page = operator.get("/v1/stuck?limit=100").await.expect(200).json();
-        assert_eq!(
-            issues(&page),
-            issues(&recording["stuck"]["acme"]),
-            "{dialect:?}"
-        );
-    }
-}
-
 #[tokio::test]
 async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {
     for dialect in DIALECTS {
-        let (database, _) = upgraded(dialect);
+        let (database, _) = Saved::V0_2.upgraded(dialect);
         let erp = FakeErp::start();
         database.execute(&format!(
             "UPDATE connections SET url = '{}' WHERE kind = 'webhook'",
@@ -133,7 +78,7 @@ fn refunds_are_split_by_the_balance() {
         ("32", ["11.9", "0", "0", "2"]),
     ];
     for dialect in DIALECTS {
-        let (database, _) = upgraded(dialect);
+        let (database, _) = Saved::V0_2.upgraded(dialect);
         let mut db = connect(&database);
         let found = expected.map(|(id, _)| {
             let row = order::by_shop_id(&mut db, TENANT, CHANNEL, id).expect("the database works");

@@ -1,4 +1,4 @@
-//! The inbox on the databases of versions 0.1 and 0.2.0. `db/upgrade` lists their orders.
+//! The inbox on the databases of earlier versions. `db/upgrade` lists their orders.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,13 @@ use order_service::workers::inbox::save_shop;
 use serde_json::{Value, json};
 
 use super::poll::{Api, KEY};
-use crate::db::upgrade::{upgraded, v0_2};
+use crate::db::upgrade::{DIALECTS, Saved};
 use crate::workers::retention::connect;
-use support::database::{Database, Dialect};
+use support::database::Database;
 use support::http::{Caller, send};
 use support::process::Process;
 use support::scripted::Scripted;
 use support::woocommerce::{Capture, SECRET, inbox_on};
-
-const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 
 /// The open issues after the migration, by the shop's id of the order.
 const OPEN: [(&str, &str); 15] = [
@@ -113,7 +111,7 @@ async fn resend(service: &Process, (path, topic, order): &(&str, &str, Value)) {
 #[tokio::test]
 async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
     for dialect in DIALECTS {
-        let (database, recording) = upgraded(dialect);
+        let (database, recording) = Saved::V0_1.upgraded(dialect);
         assert_open_issues(&database, &OPEN);
         let service = Process::serve(database.url(), &[("ORDERS_RELAY", "off")]);
         let operator = Caller::new(
@@ -159,7 +157,7 @@ async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
 #[tokio::test]
 async fn webhooks_that_are_sent_again_have_no_second_effect() {
     for dialect in DIALECTS {
-        let (database, recording) = upgraded(dialect);
+        let (database, recording) = Saved::V0_1.upgraded(dialect);
         let service = Process::serve(database.url(), &[SECRET, ("ORDERS_RELAY", "off")]);
         let inbox = inbox_on(&database, &[]);
         let imported = database.count("orders");
@@ -204,7 +202,7 @@ async fn webhooks_that_are_sent_again_have_no_second_effect() {
 #[tokio::test]
 async fn a_refund_that_an_operator_closed_is_never_sent() {
     for dialect in DIALECTS {
-        let (database, recording) = upgraded(dialect);
+        let (database, recording) = Saved::V0_1.upgraded(dialect);
         let (api, webhooks) = (Scripted::<Api>::start(), webhooks(&recording));
         let is_refunded = |(.., order): &&(&str, &str, Value)| {
             (201..=203).contains(&order["id"].as_u64().unwrap_or_default())
@@ -274,7 +272,7 @@ async fn a_refund_that_an_operator_closed_is_never_sent() {
 #[tokio::test]
 async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
     for dialect in DIALECTS {
-        let (database, _) = upgraded(dialect);
+        let (database, _) = Saved::V0_1.upgraded(dialect);
         let mut db = connect(&database);
         let revoked = shop::find(&mut db, &"acme".into(), "woocommerce/hu")
             .expect("the database works")
@@ -293,7 +291,7 @@ async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
 #[tokio::test]
 async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
     for dialect in DIALECTS {
-        let (database, recording) = v0_2::upgraded(dialect);
+        let (database, recording) = Saved::V0_2.upgraded(dialect);
         let api = Scripted::<Api>::start();
         database.execute(&format!(
             "UPDATE shops SET url = 'http://{}'",
@@ -346,7 +344,7 @@ async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
 #[tokio::test]
 async fn orders_of_version_0_2_keep_their_reading_until_the_shop_edits_them() {
     for dialect in DIALECTS {
-        let (database, recording) = v0_2::upgraded(dialect);
+        let (database, recording) = Saved::V0_2.upgraded(dialect);
         // Without a stored snapshot, the shop's order is compared only with ours.
         database.execute("UPDATE shop_orders SET snapshot = NULL");
         let service = Process::serve(database.url(), &[SECRET]);
@@ -389,6 +387,56 @@ async fn orders_of_version_0_2_keep_their_reading_until_the_shop_edits_them() {
         assert_eq!(
             database.count("orders WHERE document LIKE '%Musterweg 743 a%Mitte%'"),
             1
+        );
+    }
+}
+
+/// The shop's API now returns every refund, also those that operators had to book by hand.
+#[tokio::test]
+async fn money_that_was_booked_by_hand_in_version_0_3_is_never_sent() {
+    for dialect in DIALECTS {
+        let (database, recording) = Saved::V0_3.upgraded(dialect);
+        let api = Scripted::<Api>::start();
+        database.execute(&format!(
+            "UPDATE shops SET url = 'http://{}' WHERE url IS NOT NULL",
+            api.address()
+        ));
+        let service = Process::serve(database.url(), &[SECRET]);
+        let inbox = inbox_on(&database, &[KEY]);
+        let before = effects(&database);
+
+        let webhooks = recording["webhooks"].as_array().expect("a list");
+        for webhook in webhooks {
+            let order = &webhook["order"];
+            let latest = webhooks
+                .iter()
+                .rfind(|other| other["order"]["id"] == order["id"])
+                .expect("at least this one");
+            api.with(|api| {
+                api.orders = vec![latest["order"].clone()];
+                api.refunds
+                    .clone_from(latest["refunds"].as_array().expect("a list"));
+            });
+            let path = text(&webhook["path"]);
+            resend(&service, &(path, "order.updated", order.clone())).await;
+            inbox.process_once().await.expect("the database works");
+        }
+
+        assert_eq!(database.count("inbox_events WHERE due_at IS NOT NULL"), 0);
+        // Only two open issues can end. The edit of order 28 now applies, so its payment fits, and
+        // the refund of order 40 gets its details.
+        assert_eq!(
+            effects_since(&database, &before),
+            [
+                "28 confirmed",
+                "28 order.amended",
+                "28 payment",
+                "28 payment.received",
+                "40 confirmed",
+                "40 refund",
+                "40 refund.created"
+            ],
+            "{dialect:?}"
         );
     }
 }
