@@ -215,7 +215,11 @@ fn readme_shows_the_real_transaction() {
 
 #[test]
 fn changelog_has_the_current_version() {
-    let heading = concat!("\n## ", env!("CARGO_PKG_VERSION"), " (");
+    let heading = if env!("CARGO_PKG_VERSION").ends_with("-dev") {
+        "\n## Unreleased\n"
+    } else {
+        concat!("\n## ", env!("CARGO_PKG_VERSION"), " (")
+    };
     assert!(
         include_str!("../../CHANGELOG.md").contains(heading),
         "CHANGELOG.md lacks '{}'",
