@@ -11,7 +11,7 @@ use clap::{Parser, Subcommand};
 use order_service::api::{self, search};
 use order_service::app::{self, App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
-use order_service::db::{self, Db, Pool};
+use order_service::db::{self, Db, MigrationStatus, Pool};
 use order_service::id::TenantId;
 use order_service::store::api_key;
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
@@ -277,9 +277,9 @@ fn reindex(config: &Config) -> Result<(), CliError> {
 
 fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
     let mut db = Db::open(&config.database)?;
-    if db::migrations_pending(&mut db)
-        .map_err(|error| format!("{error}; has 'order-service migrate' run?"))?
-    {
+    let status = MigrationStatus::read(&mut db)?;
+    status.require_supported()?;
+    if status.has_pending() {
         return Err(
             "the database has pending migrations; run 'order-service migrate' first".into(),
         );

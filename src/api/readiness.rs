@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::http::error::{ApiError, problem_of};
 use crate::config::Config;
-use crate::db::{self, Db, DbError, Pool, Pools};
+use crate::db::{self, Db, DbError, MigrationStatus, Pool, Pools};
 use crate::idempotency::claim;
 use crate::on_db;
 use crate::problem::Problem;
@@ -39,7 +39,16 @@ struct Checks {
     last: Option<(Instant, Result<(), Problem>)>,
     /// At most two running probes. A second gets past one hung connection; more would exhaust the
     /// pool if every COMMIT hangs.
-    probes: Vec<JoinHandle<Result<bool, DbError>>>,
+    probes: Vec<JoinHandle<Result<Probed, DbError>>>,
+}
+
+/// What a probe has found in a database that responds.
+enum Probed {
+    Ready,
+    /// This build has migrations that the database lacks.
+    NotMigrated,
+    /// The database has become too new or too old since this process started.
+    OtherVersion,
 }
 
 impl Readiness {
@@ -74,7 +83,7 @@ impl Readiness {
     async fn check(
         &self,
         request: &HttpRequest,
-        probes: &mut Vec<JoinHandle<Result<bool, DbError>>>,
+        probes: &mut Vec<JoinHandle<Result<Probed, DbError>>>,
         deadline: Instant,
     ) -> Result<(), Problem> {
         let pool = self.pool.clone();
@@ -97,8 +106,12 @@ impl Readiness {
             ));
         };
         let problem = match result {
-            Ok(true) => return Ok(()),
-            Ok(false) => Problem::unavailable(
+            Ok(Probed::Ready) => return Ok(()),
+            Ok(Probed::OtherVersion) => Problem::unavailable(
+                "The database is of another version; run 'order-service migrate status'.",
+                5,
+            ),
+            Ok(Probed::NotMigrated) => Problem::unavailable(
                 "The database lacks migrations; run 'order-service migrate'.",
                 5,
             ),
@@ -112,12 +125,17 @@ impl Readiness {
     }
 }
 
-/// Commits a write, or returns `false` if migrations are pending. Only a COMMIT waits for a
-/// synchronous standby, or detects a full disk on SQLite.
-fn probe(db: &mut Db) -> Result<bool, DbError> {
-    if db::migrations_pending(db)? {
-        return Ok(false);
+/// Checks the migrations, and commits a write. Only a COMMIT waits for a synchronous standby, or
+/// detects a full disk on SQLite.
+fn probe(db: &mut Db) -> Result<Probed, DbError> {
+    let status = MigrationStatus::read(db)?;
+    if status.require_supported().is_err() {
+        return Ok(Probed::OtherVersion);
     }
+    if status.has_pending() {
+        return Ok(Probed::NotMigrated);
+    }
+
     // On Citus a write tests only one worker, which says nothing about the other tenants.
     if !matches!(db, Db::Citus(_)) {
         db.transaction(db::LOCK_WAIT, |db| {
@@ -125,7 +143,7 @@ fn probe(db: &mut Db) -> Result<bool, DbError> {
             claim::claim_and_release(db, &"".into())
         })?;
     }
-    Ok(true)
+    Ok(Probed::Ready)
 }
 
 /// Takes the locks and checks the privileges that a new order needs, without changing a row.

@@ -36,10 +36,7 @@ pub(crate) fn restore(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Res
 /// Prepares a PostgreSQL database that was restored with its own tools.
 pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), CliError> {
     // Migrating an empty database would make a failed restore look complete.
-    if !db::migration_status(url)?
-        .iter()
-        .any(|migration| migration.is_applied)
-    {
+    if db::migration_status(url)?.is_empty {
         return Err("the database is empty; restore the backup into it first".into());
     }
     let (pending, _) = mark_possibly_delivered(url)?;

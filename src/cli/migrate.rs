@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use order_service::app;
 use order_service::config::{Config, DatabaseUrl, LogFormat};
-use order_service::db;
+use order_service::db::{self, VersionMismatch};
 
 use super::CliError;
 
@@ -22,7 +22,8 @@ pub(crate) struct Migrate {
 
 #[derive(Subcommand)]
 enum Command {
-    /// List the migrations without changing anything. Exits with 1 if any is pending.
+    /// List the migrations without changing anything. Exits with 1 if any is pending, or if the
+    /// database is too old or too new for this version.
     Status,
     /// Drop all tables, with every order in them.
     DeleteAllData {
@@ -74,28 +75,35 @@ fn progress(config: &Config, line: &str) -> io::Result<()> {
 }
 
 fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {
-    let migrations = db::migration_status(url)?;
-    for migration in &migrations {
-        writeln!(
-            stdout(),
-            "{} {}",
-            if migration.is_applied {
-                "applied"
-            } else {
-                "pending"
-            },
-            migration.name
-        )?;
+    let status = db::migration_status(url)?;
+
+    // A list would call the baseline pending, although this version cannot apply it.
+    if status.is_too_old {
+        return Err(VersionMismatch::TooOld.into());
     }
-    let pending = migrations
-        .iter()
-        .filter(|migration| !migration.is_applied)
-        .count();
-    writeln!(
-        stdout(),
-        "{url}: {} applied, {pending} pending",
-        migrations.len() - pending
-    )?;
+
+    for migration in &status.known {
+        let state = if migration.is_applied {
+            "applied"
+        } else {
+            "pending"
+        };
+        writeln!(stdout(), "{state} {}", migration.name)?;
+    }
+    for migration in &status.unknown {
+        let meaning = if migration.is_compatible {
+            "this version can run on it"
+        } else {
+            "this version cannot run on it"
+        };
+        writeln!(stdout(), "unknown {}: {meaning}", migration.version)?;
+    }
+
+    let pending = status.pending().count();
+    let applied = status.known.len() - pending;
+    writeln!(stdout(), "{url}: {applied} applied, {pending} pending")?;
+
+    status.require_supported()?;
     Ok(if pending == 0 {
         ExitCode::SUCCESS
     } else {

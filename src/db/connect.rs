@@ -14,6 +14,9 @@ use super::timeline::{self, Timeline};
 use super::{Db, OpenError, Postgres, citus, sqlite};
 use crate::config::DatabaseUrl;
 
+/// The name of this build's PostgreSQL sessions. A migration recognises other versions by theirs.
+pub(super) const APPLICATION_NAME: &str = concat!("order-service/", env!("CARGO_PKG_VERSION"));
+
 /// libpq parameters that apply unless the URL sets them. libpq tries the hosts of the URL in order
 /// until it finds a writable one, and detects a dead peer within ten seconds instead of hours.
 const DEFAULT_PARAMETERS: [(&str, &str); 7] = [
@@ -24,11 +27,7 @@ const DEFAULT_PARAMETERS: [(&str, &str); 7] = [
     ("keepalives_count", "2"),
     ("tcp_user_timeout", "8000"),
     ("target_session_attrs", "read-write"),
-    // Versions before 0.3 have no number here, which is how a migration recognises them.
-    (
-        "application_name",
-        concat!("order-service/", env!("CARGO_PKG_VERSION")),
-    ),
+    ("application_name", APPLICATION_NAME),
 ];
 
 /// Server settings for every session.

@@ -1,21 +1,16 @@
 //! Applies and reverts the embedded migrations of both databases.
 
-use diesel::backend::Backend;
 use diesel::connection::SimpleConnection;
 use diesel::dsl::sql;
-use diesel::migration::{MigrationConnection, MigrationSource, MigrationVersion};
-use diesel::pg::Pg;
+use diesel::migration::{MigrationConnection, MigrationVersion};
 use diesel::prelude::*;
-use diesel::sql_types::{Array, Bool, Nullable, Text};
-use diesel::sqlite::Sqlite;
-use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
+use diesel::sql_types::{Bool, Nullable, Text};
+use diesel_migrations::MigrationHarness;
 
-use super::connect::with_setup_timeout;
-use super::{Db, DbError, OpenError, citus, sqlite};
+use super::connect::{APPLICATION_NAME, with_setup_timeout};
+use super::migration_status::{POSTGRES, REPLACED, SQLITE};
+use super::{Db, MigrationStatus, OpenError, VersionMismatch, citus, sqlite};
 use crate::config::DatabaseUrl;
-
-const POSTGRES: EmbeddedMigrations = embed_migrations!("migrations/postgres");
-const SQLITE: EmbeddedMigrations = embed_migrations!("migrations/sqlite");
 
 /// Why the schema could not be brought up to date.
 #[derive(Debug, thiserror::Error)]
@@ -23,16 +18,20 @@ pub enum MigrateError {
     /// The database could not be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// The database is too old or too new for this build.
+    #[error(transparent)]
+    Version(#[from] VersionMismatch),
     /// Another session holds a lock on a table that a migration alters.
     #[error(
         "a migration needs a table that is locked by a backup, a vacuum or a long transaction; nothing was \
          changed, try again later"
     )]
     TableInUse,
-    /// A version before 0.3 is connected from these addresses. It would credit every refund.
+    /// An older version is connected from these addresses, and a pending migration is not
+    /// compatible with it.
     #[error(
-        "an older version is still connected from {0}, and would book refunds wrongly; nothing was changed: stop \
-         every old process, then migrate (behind PgBouncer, also run RECONNECT there)"
+        "an older version is still connected from {0}, and would misread the migrated database; nothing was \
+         changed: stop every old process, then migrate (behind PgBouncer, also run RECONNECT there)"
     )]
     OldVersionRunning(String),
     /// The service's tables are in a schema outside the search path. New ones would hide them.
@@ -70,7 +69,7 @@ impl From<diesel::result::Error> for MigrateError {
 /// PostgreSQL, and on the write lock on SQLite.
 ///
 /// # Errors
-/// If the database cannot be opened or a migration fails.
+/// If the database cannot be opened, is too old or too new, or a migration fails.
 pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     let mut db = Db::open_or_create(url)?;
     // Only a real migration may take unlimited time. A start that hangs on a frozen server must
@@ -93,6 +92,7 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
             Ok(applied)
         }
         Db::Sqlite(conn) => conn.immediate_transaction::<_, MigrateError, _>(|conn| {
+            MigrationStatus::of_sqlite(conn)?.require_supported()?;
             versions(conn.run_pending_migrations(SQLITE))
         }),
     }
@@ -111,57 +111,83 @@ pub fn migrate_unless_served(url: &DatabaseUrl) -> Result<Vec<String>, MigrateEr
     migrate(url)
 }
 
-/// Whether a SQLite file has the schema of an older version. Errors are left to [`migrate`].
+/// Whether [`migrate`] would change the schema of an existing SQLite database. Errors are left to
+/// [`migrate`].
 fn needs_upgrade(url: &DatabaseUrl) -> bool {
-    let Ok(Db::Sqlite(mut conn)) = Db::open(url) else {
+    let Ok(status) = migration_status(url) else {
         return false;
     };
-    conn.applied_migrations()
-        .is_ok_and(|applied| !applied.is_empty())
-        && conn.has_pending_migration(SQLITE).unwrap_or(false)
+    !status.is_empty && status.has_pending() && status.require_supported().is_ok()
 }
 
 /// Reverts all migrations, newest first, and returns their versions. This deletes all data.
 ///
 /// # Errors
-/// If the database cannot be opened or a migration fails.
+/// If the database cannot be opened, is from another version, or a migration fails.
 pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
+    // Diesel would look for a `down.sql` of each replaced migration. The baseline drops their tables.
+    let forget_replaced = format!(
+        "DELETE FROM __diesel_schema_migrations WHERE version IN ('{}')",
+        REPLACED.join("', '")
+    );
+
     let mut db = Db::open(url)?;
     match &mut db {
         Db::Postgres(postgres) | Db::Citus(postgres) => {
             let conn = postgres.connection();
             create_migrations_table(conn)?;
-            with_migration_lock(conn, |conn| versions(conn.revert_all_migrations(POSTGRES)))
+            with_migration_lock(conn, |conn| {
+                require_revertible(&MigrationStatus::of_postgres(conn)?)?;
+                conn.batch_execute(&forget_replaced)?;
+                versions(conn.revert_all_migrations(POSTGRES))
+            })
         }
-        Db::Sqlite(conn) => versions(conn.revert_all_migrations(SQLITE)),
+        Db::Sqlite(conn) => conn.immediate_transaction::<_, MigrateError, _>(|conn| {
+            require_revertible(&MigrationStatus::of_sqlite(conn)?)?;
+            conn.setup()?;
+            conn.batch_execute(&forget_replaced)?;
+            versions(conn.revert_all_migrations(SQLITE))
+        }),
     }
 }
 
-/// A migration of this build, and whether the database has it.
-#[derive(Debug)]
-pub struct MigrationStatus {
-    /// The name of its directory.
-    pub name: String,
-    /// `false` if it is pending.
-    pub is_applied: bool,
+/// This build can run beside a compatible migration of a newer version, but cannot revert it.
+fn require_revertible(status: &MigrationStatus) -> Result<(), MigrateError> {
+    status.require_supported()?;
+
+    match status.unknown.first() {
+        Some(migration) => Err(MigrateError::Failed(format!(
+            "only the newer version that applied {} can revert it; nothing was changed",
+            migration.version
+        ))),
+        None => Ok(()),
+    }
 }
 
-/// Lists this build's migrations, oldest first. It changes nothing in the database.
-pub fn migration_status(url: &DatabaseUrl) -> Result<Vec<MigrationStatus>, MigrateError> {
-    Ok(status(&mut Db::open(url)?)?)
+/// Opens the database and reads which migrations it has. It changes nothing in the database.
+pub fn migration_status(url: &DatabaseUrl) -> Result<MigrationStatus, MigrateError> {
+    Ok(MigrationStatus::read(&mut Db::open(url)?)?)
 }
 
 /// Makes the checks of [`migrate`], for a process that must not change the schema.
 ///
 /// # Errors
-/// [`MigrateError::Pending`] if [`migrate`] has work to do.
+/// [`MigrateError::Pending`] if [`migrate`] has work to do, and the errors of its checks.
 pub fn require_migrated(url: &DatabaseUrl) -> Result<(), MigrateError> {
     let mut db = Db::open(url)?;
-    let check = move || {
-        let is_applied = status(&mut db)?
-            .iter()
-            .all(|migration| migration.is_applied);
-        let is_ready = is_applied && (matches!(db, Db::Sqlite(_)) || is_up_to_date(&mut db)?);
+    let check = move || -> Result<(), MigrateError> {
+        let status = MigrationStatus::read(&mut db)?;
+        status.require_supported()?;
+
+        // The checks of PostgreSQL would create Diesel's table in an empty database.
+        if status.is_empty {
+            return Err(MigrateError::Pending);
+        }
+
+        let is_ready = match db {
+            Db::Postgres(_) | Db::Citus(_) => is_up_to_date(&mut db)?,
+            Db::Sqlite(_) => !status.has_pending(),
+        };
         if is_ready {
             Ok(())
         } else {
@@ -169,67 +195,6 @@ pub fn require_migrated(url: &DatabaseUrl) -> Result<(), MigrateError> {
         }
     };
     with_setup_timeout(check).map_err(|error| OpenError::Connect(error.to_string()))?
-}
-
-/// Diesel's own listing would first create its table.
-fn status(db: &mut Db) -> QueryResult<Vec<MigrationStatus>> {
-    const VERSIONS: &str = "SELECT version FROM __diesel_schema_migrations";
-    match db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => {
-            let conn = postgres.connection();
-            let applied = if has_migrations_table(conn)? {
-                sql::<Text>(VERSIONS).load(conn)?
-            } else {
-                Vec::new()
-            };
-            Ok(compare::<Pg>(&POSTGRES, &applied))
-        }
-        Db::Sqlite(conn) => {
-            let exists = sql::<Bool>(
-                "EXISTS (SELECT 1 FROM sqlite_master WHERE name = '__diesel_schema_migrations')",
-            );
-            let exists = diesel::select(exists).get_result(conn)?;
-            let applied = if exists {
-                sql::<Text>(VERSIONS).load(conn)?
-            } else {
-                Vec::new()
-            };
-            Ok(compare::<Sqlite>(&SQLITE, &applied))
-        }
-    }
-}
-
-fn compare<B: Backend>(embedded: &EmbeddedMigrations, applied: &[String]) -> Vec<MigrationStatus> {
-    let known = MigrationSource::<B>::migrations(embedded)
-        .expect("embedded migrations are always readable");
-    let mut all: Vec<MigrationStatus> = known
-        .iter()
-        .map(|migration| MigrationStatus {
-            name: migration.name().to_string(),
-            is_applied: applied.contains(&migration.name().version().to_string()),
-        })
-        .collect();
-    all.sort_by(|one, other| one.name.cmp(&other.name));
-    all
-}
-
-fn has_migrations_table(conn: &mut PgConnection) -> QueryResult<bool> {
-    diesel::select(sql::<Bool>(
-        "to_regclass('__diesel_schema_migrations') IS NOT NULL",
-    ))
-    .get_result(conn)
-}
-
-/// Whether this build has migrations that the database lacks.
-pub fn migrations_pending(db: &mut Db) -> Result<bool, DbError> {
-    match db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => {
-            Ok(applied_flags(postgres.connection())?.contains(&false))
-        }
-        Db::Sqlite(conn) => conn
-            .has_pending_migration(SQLITE)
-            .map_err(|error| DbError::Bug(error.to_string())),
-    }
 }
 
 /// Takes no lock, so a process can start while another process or a Citus worker is frozen. Always
@@ -241,13 +206,15 @@ fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
     };
     let conn = postgres.connection();
     create_migrations_table(conn)?;
-    let applied = applied_flags(conn)?;
-    if applied.contains(&true)
-        && !diesel::select(sql::<Bool>(HAS_CONSTRAINTS)).get_result::<bool>(conn)?
-    {
+
+    let status = MigrationStatus::of_postgres(conn)?;
+    status.require_supported()?;
+
+    if !status.is_empty && !diesel::select(sql::<Bool>(HAS_CONSTRAINTS)).get_result::<bool>(conn)? {
         return Err(MigrateError::IncompleteRestore);
     }
-    Ok(!applied.contains(&false) && (!is_citus || citus::is_distributed(conn)?))
+
+    Ok(!status.has_pending() && (!is_citus || citus::is_distributed(conn)?))
 }
 
 /// Whether a restore has finished. `pg_dump` puts foreign keys last, and `api_keys` has always had
@@ -259,25 +226,38 @@ const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid 
     AND NOT EXISTS (SELECT FROM unnest('{orders,payments,refunds,shipments}'::text[]) AS name \
     WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'u'))";
 
-/// Where the sessions of versions before 0.3 come from, or NULL. Those of another installation's
-/// role do not count. If the URL gives this version their name, the name says nothing.
-const OLD_SESSIONS: &str = "(SELECT string_agg(DISTINCT coalesce(host(client_addr), 'an unknown address'), ', ') \
-    FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'order-service' \
-    AND application_name <> current_setting('application_name') \
-    AND has_table_privilege(usesysid, to_regclass('orders'), 'INSERT'))";
-
-/// On SQLite, the lock of the serving process has this effect.
+/// Fails if a process of another version is connected. On SQLite, the lock of the serving process
+/// has this effect.
 fn reject_old_sessions(conn: &mut PgConnection) -> Result<(), MigrateError> {
+    // Since 0.3.0, a session's name ends in its version, as in `order-service/0.3.0`. A name that
+    // the URL has given to this session too says nothing about the version. The sessions of another
+    // installation's role cannot write these tables, and do not count.
+    let old_sessions = format!(
+        "(SELECT string_agg(DISTINCT coalesce(host(client_addr), 'an unknown address'), ', ') \
+         FROM pg_stat_activity WHERE datname = current_database() \
+         AND (application_name = 'order-service' OR application_name LIKE 'order-service/%') \
+         AND application_name NOT IN ('{APPLICATION_NAME}', current_setting('application_name')) \
+         AND has_table_privilege(usesysid, to_regclass('orders'), 'INSERT'))"
+    );
     let addresses: Option<String> =
-        diesel::select(sql::<Nullable<Text>>(OLD_SESSIONS)).get_result(conn)?;
-    addresses.map_or(Ok(()), |addresses| {
-        Err(MigrateError::OldVersionRunning(addresses))
-    })
+        diesel::select(sql::<Nullable<Text>>(&old_sessions)).get_result(conn)?;
+
+    match addresses {
+        Some(addresses) => Err(MigrateError::OldVersionRunning(addresses)),
+        None => Ok(()),
+    }
 }
 
 fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
     let applied = with_migration_lock(conn, |conn| {
-        reject_old_sessions(conn)?;
+        // A newer version may have migrated the database while this process waited for the lock.
+        let status = MigrationStatus::of_postgres(conn)?;
+        status.require_supported()?;
+
+        if status.pending().any(|migration| !migration.is_compatible) {
+            reject_old_sessions(conn)?;
+        }
+
         // All requests queue behind a migration that waits for a table, and a backup can hold one
         // for hours. An autovacuum yields only after `deadlock_timeout`, one second.
         conn.batch_execute("SET LOCAL lock_timeout = '1500ms'")?;
@@ -328,7 +308,7 @@ const HIDDEN_SCHEMA: &str = "(SELECT min(relnamespace::regnamespace::text) FROM 
 /// Creates Diesel's table of applied migrations, unless it is in use already.
 fn create_migrations_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
     // IF NOT EXISTS checks only the first schema, and a new table there would hide ours.
-    if has_migrations_table(conn)? && applied_flags(conn)?.contains(&true) {
+    if !MigrationStatus::of_postgres(conn)?.is_empty {
         return Ok(());
     }
     if let Some(schema) = diesel::select(sql::<Nullable<Text>>(HIDDEN_SCHEMA)).get_result(conn)? {
@@ -343,17 +323,6 @@ fn create_migrations_table(conn: &mut PgConnection) -> Result<(), MigrateError> 
         result = conn.setup();
     }
     result.map(|_| ()).map_err(MigrateError::from)
-}
-
-/// For each embedded migration, whether it is applied. Diesel's own check would first create its
-/// table, possibly in the wrong schema.
-fn applied_flags(conn: &mut PgConnection) -> QueryResult<Vec<bool>> {
-    let applied = sql::<Array<Text>>("ARRAY(SELECT version::text FROM __diesel_schema_migrations)");
-    let applied: Vec<String> = diesel::select(applied).get_result(conn)?;
-    Ok(compare::<Pg>(&POSTGRES, &applied)
-        .iter()
-        .map(|migration| migration.is_applied)
-        .collect())
 }
 
 fn versions(

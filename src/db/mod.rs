@@ -13,6 +13,7 @@ mod connection;
 mod cursor;
 mod error;
 pub(crate) mod migrate;
+mod migration_status;
 mod pool;
 mod pooled;
 mod pools;
@@ -30,9 +31,9 @@ pub use connection::{Db, LOCK_WAIT};
 pub use cursor::Cursor;
 pub use error::{DbError, ERROR_LOG, OpenError};
 pub use migrate::{
-    MigrateError, MigrationStatus, migrate, migrate_unless_served, migration_status,
-    migrations_pending, require_migrated, revert,
+    MigrateError, migrate, migrate_unless_served, migration_status, require_migrated, revert,
 };
+pub use migration_status::{KnownMigration, MigrationStatus, UnknownMigration, VersionMismatch};
 pub use model::time::{Timestamp, from_rfc3339, rfc3339};
 pub use pool::{Pool, Usage};
 pub use pools::Pools;

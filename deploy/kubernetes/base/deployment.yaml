@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/part-of: order-service
 spec:
   replicas: 2
-  # Scale to zero before the upgrade to 0.3: its migration fails while an old pod runs.
+  # Scale to zero before an upgrade: an incompatible migration fails while an old pod runs.
   strategy:
     rollingUpdate:
       maxSurge: 1

@@ -13,6 +13,7 @@ use futures_util::future::{join_all, poll_immediate};
 use order_service::db::{Db, DbError, Pool, Pools, migrate};
 use order_service::on_db;
 
+use super::migrations::make_a_migration_pending;
 use support::cluster::Cluster;
 use support::database::Database;
 use support::http::Caller;
@@ -304,8 +305,8 @@ on_postgres! {
         rows.execute("CREATE SCHEMA AUTHORIZATION shop");
         fixture.recovers("the role has a schema").await;
 
-        rows.execute("DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'; DROP INDEX orders_changed");
-        assert_eq!(migrate("").expect("it finds its tables"), ["20261225000031"]);
+        let pending = make_a_migration_pending(&rows);
+        assert_eq!(migrate("").expect("it finds its tables"), [pending]);
         assert_eq!(rows.count("pg_class WHERE relnamespace = 'shop'::regnamespace"), 0);
 
         rows.execute(

@@ -1,9 +1,10 @@
-//! The database layer: failover, poolers, Citus, backups, upgrades and the schema.
+//! The database layer: failover, poolers, Citus, backups, migrations, upgrades and the schema.
 
 mod backup;
 mod backup_script;
 mod citus;
 mod failover;
+mod migrations;
 mod pooler;
 mod schema;
 mod statistics;

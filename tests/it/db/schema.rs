@@ -1,14 +1,109 @@
-//! `docs/schema.sql` is generated from the migrations.
+//! The schema: every way to a database gives the same one, and `docs/schema.sql` shows it.
 
+use std::collections::BTreeSet;
+use std::fs;
+
+use super::migrations::END_OF_BASELINE;
+use super::upgrade::{DIALECTS, Saved};
 use support::database::{Database, Dialect};
+
+const DESCRIBE_POSTGRES: &str = include_str!("../../tools/describe-schema.sql");
+
+/// Later migrations address constraints by name. PostgreSQL 18 also names each `NOT NULL`, after
+/// the name that its column had at first.
+const POSTGRES_CONSTRAINTS: &str = "SELECT conrelid::regclass || ' ' || conname AS schema FROM pg_constraint \
+    WHERE connamespace = current_schema()::regnamespace AND contype <> 'n' AND conname NOT LIKE '%diesel%'";
+
+/// SQLite keeps the statement that has created each table and index. The fixed statistics decide
+/// its plans, so they count as schema.
+const DESCRIBE_SQLITE: &str = "SELECT sql AS schema FROM sqlite_schema \
+    WHERE name NOT LIKE 'sqlite_%' AND name NOT LIKE '%diesel%' \
+    UNION ALL SELECT tbl || ' ' || idx || ' ' || stat FROM sqlite_stat1";
+
+/// The parts of a database's schema, without comments and layout.
+fn schema_of(database: &Database) -> BTreeSet<String> {
+    let queries: &[&str] = match database.dialect() {
+        Dialect::Sqlite => &[DESCRIBE_SQLITE],
+        Dialect::Postgres => &[DESCRIBE_POSTGRES, POSTGRES_CONSTRAINTS],
+    };
+
+    let mut parts = BTreeSet::new();
+    for row in queries.iter().flat_map(|query| database.rows(query)) {
+        let text = row["schema"].as_str().expect("the query returns text");
+        let words: Vec<&str> = text
+            .lines()
+            .map(|line| line.split("--").next().unwrap_or_default())
+            .flat_map(str::split_whitespace)
+            .collect();
+        parts.extend(
+            words
+                .join(" ")
+                .split(';')
+                .map(|part| part.trim().to_owned()),
+        );
+    }
+    assert!(parts.len() > 50, "the schema was not found: {parts:?}");
+    parts
+}
+
+#[track_caller]
+fn assert_same_schema(one: &Database, other: &Database, what: &str) {
+    let (one, other) = (schema_of(one), schema_of(other));
+    let differences: Vec<&String> = one.symmetric_difference(&other).collect();
+    assert!(differences.is_empty(), "{what}: {differences:#?}");
+}
+
+/// A database with the baseline, and with no later migration.
+fn with_baseline(dialect: Dialect) -> Database {
+    let directory = match dialect {
+        Dialect::Sqlite => "migrations/sqlite",
+        Dialect::Postgres => "migrations/postgres",
+    };
+    let names: BTreeSet<String> = fs::read_dir(directory)
+        .expect("the tests run in the repository root")
+        .flatten()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect();
+
+    let database = Database::empty(dialect);
+    for name in names {
+        let version = name.split('_').next().unwrap_or_default().replace('-', "");
+        if version.as_str() <= END_OF_BASELINE {
+            let up = fs::read_to_string(format!("{directory}/{name}/up.sql"));
+            database.execute(&up.expect("each migration has an up.sql"));
+        }
+    }
+    database
+}
+
+#[test]
+fn the_baseline_creates_the_schema_of_version_0_3_0() {
+    for dialect in DIALECTS {
+        assert_same_schema(
+            &with_baseline(dialect),
+            &Saved::V0_3.load(dialect),
+            "never edit the baseline's statements; add a migration",
+        );
+    }
+}
+
+#[test]
+fn a_new_database_and_an_upgraded_one_have_the_same_schema() {
+    for dialect in DIALECTS {
+        let new = Database::migrated(dialect);
+        for saved in Saved::ALL {
+            let (upgraded, _) = saved.upgraded(dialect);
+            assert_same_schema(&new, &upgraded, &format!("{saved:?}, {dialect:?}"));
+        }
+    }
+}
 
 #[test]
 fn the_documented_schema_matches_the_migrations() {
-    let rows =
-        Database::migrated(Dialect::Postgres).rows(include_str!("../../tools/describe-schema.sql"));
+    let rows = Database::migrated(Dialect::Postgres).rows(DESCRIBE_POSTGRES);
     let migrated = rows[0]["schema"].as_str().expect("the query returns text");
     let documented =
-        std::fs::read_to_string("docs/schema.sql").expect("the tests run in the repository root");
+        fs::read_to_string("docs/schema.sql").expect("the tests run in the repository root");
     let advice = "docs/schema.sql is out of date; run `make schema`";
     for (documented, migrated) in documented.lines().zip(migrated.lines()) {
         assert_eq!(documented, migrated, "{advice}");

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use regex::Regex;
+
 use support::database::{Database, Dialect};
 
 /// Looked up before anybody knows the tenant.
@@ -22,9 +24,18 @@ const FORBIDDEN: [&str; 9] = [
     "CONCURRENTLY",
 ];
 
-/// The last migration that never meets a spread table: the first start of version 0.1.0 spreads
-/// them after it.
-const LAST_OF_THE_FIRST_SCHEMA: &str = "2026-12-18-000010_create_order";
+/// The migrations that create the schema of version 0.3.0. They never meet a table that Citus has
+/// distributed, because the first start distributes the tables after them.
+const BASELINE: [&str; 8] = [
+    "2027-01-03-000001_idempotency",
+    "2027-01-03-000002_tenants",
+    "2027-01-04-000001_orders",
+    "2027-01-04-000101_outbox",
+    "2027-01-07-000001_inbox",
+    "2027-01-07-000002_issues",
+    "2027-01-08-000001_stock",
+    "2027-01-08-000101_statistics",
+];
 
 /// What breaks the rules in one migration.
 fn violations(name: &str, text: &str) -> Vec<String> {
@@ -70,7 +81,7 @@ fn violations(name: &str, text: &str) -> Vec<String> {
     }
     // Citus sends the whole text to its other servers, and they take one statement at a time. Of a
     // block it sends each by itself.
-    if name > LAST_OF_THE_FIRST_SCHEMA && outside.trim_end_matches(';').contains(';') {
+    if !BASELINE.contains(&name) && outside.trim_end_matches(';').contains(';') {
         violations.push("put its statements into one block: DO $$ BEGIN ... END $$;".to_owned());
     }
     violations
@@ -99,6 +110,35 @@ fn the_migrations_keep_the_rules_for_the_schema() {
             [] as [&str; 0],
             "{name}, down"
         );
+    }
+}
+
+/// A database of version 0.3.0 may already list an earlier version, and would skip its migration.
+#[test]
+fn later_migrations_sort_after_the_baseline() {
+    let later_name = Regex::new(r"^\d{4}-\d{2}-\d{2}-\d{6}(-compatible)?_[a-z0-9_]+$")
+        .expect("the pattern is valid");
+
+    for directory in ["migrations/postgres", "migrations/sqlite"] {
+        let mut names: Vec<String> = fs::read_dir(directory)
+            .expect("they are part of the repository")
+            .flatten()
+            .map(|entry| entry.file_name().to_string_lossy().into_owned())
+            .collect();
+        names.sort();
+
+        let (baseline, later) = names.split_at(BASELINE.len());
+        assert_eq!(baseline, BASELINE, "{directory}");
+        for name in later {
+            assert!(
+                later_name.is_match(name),
+                "{name}: see migrations/README.md"
+            );
+            assert!(
+                !name.starts_with("2027-01-08-000101"),
+                "{name}: this date is taken"
+            );
+        }
     }
 }
 

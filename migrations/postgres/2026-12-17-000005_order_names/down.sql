@@ -1,4 +1,0 @@
-DO $$ BEGIN
-    DROP TABLE orders_to_name;
-    DROP TABLE order_names;
-END $$;

@@ -1,3 +1,0 @@
--- Undoes up.sql.
-
-DROP TABLE shipments;

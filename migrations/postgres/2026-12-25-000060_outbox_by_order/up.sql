@@ -1,3 +1,0 @@
--- Only SQLite needs this change. PostgreSQL keeps a large body outside its row.
-
-SELECT 1;

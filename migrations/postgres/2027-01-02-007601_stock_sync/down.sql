@@ -1,4 +1,0 @@
-DO $$ BEGIN
-    DROP TABLE stock_syncs;
-    ALTER TABLE stock DROP COLUMN read_at;
-END $$;

@@ -1,0 +1,5 @@
+DO $$ BEGIN
+    DROP TABLE recipients;
+    DROP TABLE interventions;
+    DROP TABLE issues;
+END $$;

@@ -1,0 +1,3 @@
+-- The settings go with their tables, which the earlier migrations drop next.
+
+SELECT 1;

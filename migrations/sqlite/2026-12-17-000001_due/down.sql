@@ -1,4 +1,0 @@
--- The index that holds every message, however old.
-
-DROP INDEX outbox_by_due;
-CREATE INDEX outbox_by_due ON outbox (tenant_id, channel, state, next_attempt_at);

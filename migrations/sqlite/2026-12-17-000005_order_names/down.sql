@@ -1,2 +1,0 @@
-DROP TABLE orders_to_name;
-DROP TABLE order_names;

@@ -1,5 +1,0 @@
--- Everybody is signed out of the desk.
-
-DROP INDEX interventions_by_time;
-DROP INDEX orders_not_confirmed;
-DROP TABLE desk_sessions;

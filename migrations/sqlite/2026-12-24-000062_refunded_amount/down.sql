@@ -1,3 +1,0 @@
--- Undoes up.sql.
-
-ALTER TABLE orders DROP COLUMN refunded_amount;

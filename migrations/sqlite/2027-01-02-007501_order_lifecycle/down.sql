@@ -1,3 +1,0 @@
-ALTER TABLE orders DROP COLUMN reopened_version;
-ALTER TABLE orders DROP COLUMN cancelled_by;
-ALTER TABLE orders DROP COLUMN held;

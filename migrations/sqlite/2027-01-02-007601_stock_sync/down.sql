@@ -1,2 +1,0 @@
-DROP TABLE stock_syncs;
-ALTER TABLE stock DROP COLUMN read_at;

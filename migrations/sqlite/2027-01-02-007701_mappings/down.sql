@@ -1,2 +1,0 @@
-ALTER TABLE attempts DROP COLUMN unmapped;
-ALTER TABLE connections DROP COLUMN mappings;

@@ -1,0 +1,3 @@
+DROP TABLE shop_orders;
+DROP TABLE inbox_events;
+DROP TABLE shops;

@@ -1,0 +1,3 @@
+DROP TABLE recipients;
+DROP TABLE interventions;
+DROP TABLE issues;

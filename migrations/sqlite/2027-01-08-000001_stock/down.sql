@@ -1,0 +1,4 @@
+DROP TABLE stock_syncs;
+DROP TABLE reservation_lines;
+DROP TABLE reservations;
+DROP TABLE stock;

@@ -1,0 +1,431 @@
+//! Which databases this version runs on, and when it migrates them.
+
+use order_service::db::{Db, migrate};
+use tempfile::TempDir;
+
+use super::upgrade::{DIALECTS, Saved};
+use support::database::{Database, Dialect};
+use support::erp::FakeErp;
+use support::orders::Tally;
+use support::process::{self, Process};
+use support::relay::{ManualRelay, create, shop_with};
+use support::settings::config;
+use support::transaction::OpenTransaction;
+use support::wait::until;
+use support::world::{World, on_both_databases, on_postgres};
+
+/// The version of the baseline's last migration.
+pub const END_OF_BASELINE: &str = "20270108000101";
+
+const MIGRATE_OFF: (&str, &str) = ("ORDERS_MIGRATE", "off");
+
+/// One of each kind of command that works with the database, and exits with 1 if it fails.
+const GUARDED_COMMANDS: [&str; 15] = [
+    "serve",
+    "relay",
+    "migrate",
+    "migrate delete-all-data --yes",
+    "restored",
+    "reindex",
+    "retention run",
+    "retention run --dry-run",
+    "erase --tenant acme --order ord_1 --reason asked",
+    "key list",
+    "erp check --tenant acme",
+    "mail check --tenant acme",
+    "shop list",
+    "stock status",
+    "notify list",
+];
+
+/// Undoes the migration of the stock tables, and returns its version. Applying it again needs a
+/// lock on `orders`.
+pub fn make_a_migration_pending(database: &Database) -> &'static str {
+    let version = "20270108000001";
+    database.execute(&format!(
+        "DROP TABLE stock_syncs; DROP TABLE reservation_lines; DROP TABLE reservations; DROP TABLE stock; \
+         DELETE FROM __diesel_schema_migrations WHERE version = '{version}'"
+    ));
+    version
+}
+
+/// Lists a migration as applied, as a newer version would.
+fn record_migration(database: &Database, version: &str) {
+    database.execute(&format!(
+        "INSERT INTO __diesel_schema_migrations (version) VALUES ('{version}')"
+    ));
+}
+
+/// A database that lists only the migrations that version 0.2.0 had.
+fn too_old(dialect: Dialect) -> Database {
+    let database = Saved::V0_2.load(dialect);
+    database.execute("DELETE FROM __diesel_schema_migrations WHERE version > '20270102007703'");
+    database
+}
+
+fn too_new(dialect: Dialect) -> Database {
+    let database = Database::migrated(dialect);
+    record_migration(&database, "20990101000000");
+    database
+}
+
+/// Runs a command, checks its exit code, and returns all that it has printed.
+#[track_caller]
+fn run(database: &Database, command: &str, settings: &[(&str, &str)], code: i32) -> String {
+    let arguments: Vec<&str> = command.split(' ').collect();
+    // A service that starts by mistake would never end. It cannot listen on this address.
+    let settings = [
+        settings,
+        &[
+            ("ORDERS_BIND", "192.0.2.1:1"),
+            ("ORDERS_METRICS_BIND", "192.0.2.1:2"),
+        ],
+    ]
+    .concat();
+    let output = process::run(database.url(), &arguments, &settings);
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{command}: {printed}");
+    printed
+}
+
+/// Checks that every guarded command fails with this message, and changes nothing.
+#[track_caller]
+fn assert_every_command_fails(database: &Database, message: &str) {
+    let before = database.everything();
+    for command in GUARDED_COMMANDS {
+        let printed = run(database, command, &[], 1);
+        assert!(printed.contains(message), "{command}: {printed}");
+    }
+    // Its exit code 1 would mean that the ERP differs.
+    let printed = run(
+        database,
+        "erp reconcile --tenant acme --since 2027-01-01",
+        &[],
+        2,
+    );
+    assert!(printed.contains(message), "{printed}");
+    for command in ["serve", "relay", "key list"] {
+        let printed = run(database, command, &[MIGRATE_OFF], 1);
+        assert!(printed.contains(message), "{command}: {printed}");
+    }
+    assert_eq!(database.everything(), before);
+}
+
+/// Backs a SQLite database up, and returns the path of the backup.
+fn back_up(database: &Database, home: &TempDir) -> String {
+    let file = home.path().join("backup.db").display().to_string();
+    run(database, &format!("backup {file}"), &[], 0);
+    file
+}
+
+#[test]
+fn a_database_of_version_0_3_0_has_the_baseline_already() {
+    for dialect in DIALECTS {
+        let database = Saved::V0_3.load(dialect);
+        let before = database.everything();
+
+        let applied = migrate(&config(database.url(), &[]).database).expect("it is accepted");
+        assert!(
+            applied
+                .iter()
+                .all(|version| version.as_str() > END_OF_BASELINE),
+            "{applied:?}"
+        );
+        // Only a migration after the baseline may change the data.
+        if applied.is_empty() {
+            assert_eq!(database.everything(), before, "{dialect:?}");
+        }
+
+        let status = run(&database, "migrate status", &[], 0);
+        assert!(!status.contains("unknown"), "{status}");
+    }
+}
+
+#[test]
+fn all_data_of_an_upgraded_database_can_be_deleted() {
+    for dialect in DIALECTS {
+        let (database, _) = Saved::V0_3.upgraded(dialect);
+        run(&database, "migrate delete-all-data --yes", &[], 0);
+        let only_table = ("__diesel_schema_migrations".to_owned(), Vec::new());
+        assert_eq!(database.everything(), [only_table].into());
+
+        run(&database, "migrate", &[], 0);
+        assert_eq!(database.count("orders"), 0);
+    }
+}
+
+#[test]
+fn a_database_from_before_version_0_3_0_is_refused_untouched() {
+    for dialect in DIALECTS {
+        let database = too_old(dialect);
+        let advice = "run 'order-service migrate' on it with version 0.3.0";
+        assert_every_command_fails(&database, advice);
+        assert!(run(&database, "migrate status", &[], 1).contains(advice));
+    }
+}
+
+#[test]
+fn a_database_of_a_newer_version_is_refused_untouched() {
+    for dialect in DIALECTS {
+        let database = too_new(dialect);
+        assert_every_command_fails(&database, "unknown migrations: 20990101000000");
+
+        let status = run(&database, "migrate status", &[], 1);
+        for line in [
+            "applied 2027-01-03-000001_idempotency\n",
+            "unknown 20990101000000: this version cannot run on it\n",
+        ] {
+            assert!(status.contains(line), "{status}");
+        }
+    }
+}
+
+/// A migration that was written on a branch can be older than those that were merged before it.
+#[test]
+fn an_unknown_migration_is_refused_whatever_its_date() {
+    for dialect in DIALECTS {
+        let database = Saved::V0_3.load(dialect);
+        record_migration(&database, "20261217000003");
+        record_migration(&database, "20990101000000compatible");
+        let printed = run(&database, "migrate", &[], 1);
+        assert!(
+            printed.contains("(unknown migrations: 20261217000003)"),
+            "{printed}"
+        );
+    }
+}
+
+#[test]
+fn pending_migrations_are_not_applied_to_a_database_of_a_newer_version() {
+    for dialect in DIALECTS {
+        let database = too_new(dialect);
+        make_a_migration_pending(&database);
+        let before = database.everything();
+        assert!(run(&database, "migrate", &[], 1).contains("a newer version"));
+        assert_eq!(database.everything(), before);
+    }
+}
+
+#[test]
+fn a_compatible_migration_of_a_newer_version_is_accepted_but_not_reverted() {
+    for dialect in DIALECTS {
+        let database = Database::migrated(dialect);
+        record_migration(&database, "20990101000000compatible");
+        let before = database.everything();
+
+        run(&database, "migrate", &[], 0);
+        run(&database, "key list", &[MIGRATE_OFF], 0);
+        run(&database, "retention run", &[], 0);
+        let status = run(&database, "migrate status", &[], 0);
+        assert!(
+            status.contains("unknown 20990101000000compatible: this version can run on it"),
+            "{status}"
+        );
+
+        let printed = run(&database, "migrate delete-all-data --yes", &[], 1);
+        assert!(printed.contains("only the newer version"), "{printed}");
+        assert_eq!(database.everything(), before);
+    }
+}
+
+#[test]
+fn a_backup_that_is_too_old_or_too_new_can_be_made_but_not_restored() {
+    for (source, message) in [
+        (
+            too_old(Dialect::Sqlite),
+            "'restore' or 'restored' of version 0.3.0",
+        ),
+        (too_new(Dialect::Sqlite), "a newer version"),
+    ] {
+        let home = TempDir::new().expect("a directory");
+        let file = back_up(&source, &home);
+        let read_backup = || std::fs::read(&file).expect("the backup is there");
+        let database = Database::migrated(Dialect::Sqlite);
+        let before = (database.everything(), read_backup());
+
+        let printed = run(&database, &format!("restore {file}"), &[], 1);
+        assert!(printed.contains(message), "{printed}");
+        assert!(
+            (database.everything(), read_backup()) == before,
+            "a file has changed"
+        );
+    }
+}
+
+/// `restore` only moves the newer database aside. It is the way back after an upgrade.
+#[test]
+fn a_database_of_a_newer_version_can_be_replaced_with_a_backup() {
+    let home = TempDir::new().expect("a directory");
+    let file = back_up(&Database::migrated(Dialect::Sqlite), &home);
+    let database = too_new(Dialect::Sqlite);
+    run(&database, &format!("restore {file}"), &[], 0);
+    run(&database, "migrate status", &[], 0);
+}
+
+#[test]
+fn a_backup_of_version_0_3_0_is_restored_and_served() {
+    for dialect in DIALECTS {
+        // On PostgreSQL, loading the saved dump is the restore.
+        let saved = Saved::V0_3.load(dialect);
+        let orders = saved.count("orders");
+        let (database, command, _home) = match dialect {
+            Dialect::Postgres => (saved, "restored".to_owned(), None),
+            Dialect::Sqlite => {
+                let home = TempDir::new().expect("a directory");
+                let command = format!("restore {}", back_up(&saved, &home));
+                (Database::empty(dialect), command, Some(home))
+            }
+        };
+
+        let printed = run(&database, &command, &[MIGRATE_OFF], 0);
+        assert!(
+            printed.contains("5 pending messages may have been delivered"),
+            "{printed}"
+        );
+        assert_eq!(database.count("orders"), orders);
+
+        assert!(run(&database, "migrate status", &[], 0).contains(", 0 pending"));
+        run(&database, "reindex", &[MIGRATE_OFF], 0);
+        drop(Process::serve(database.url(), &[MIGRATE_OFF]));
+    }
+}
+
+#[test]
+fn a_half_restored_dump_of_version_0_3_0_is_refused_untouched() {
+    let dump = include_str!("upgrade/v0_3/postgres.sql");
+    let (tables_and_rows, _constraints) = dump
+        .split_once("\nALTER TABLE ONLY ")
+        .expect("a dump ends with the constraints");
+    let database = Database::empty(Dialect::Postgres);
+    database.execute(tables_and_rows);
+    let before = database.everything();
+
+    for command in ["restored", "migrate", "serve"] {
+        let printed = run(&database, command, &[], 1);
+        assert!(printed.contains("a restore is still running"), "{printed}");
+    }
+    let printed = run(&database, "serve", &[MIGRATE_OFF], 1);
+    assert!(printed.contains("a restore is still running"), "{printed}");
+    assert_eq!(database.everything(), before);
+}
+
+#[test]
+fn a_sqlite_file_is_not_migrated_while_an_old_version_serves_it() {
+    let database = Database::migrated(Dialect::Sqlite);
+    let pending = make_a_migration_pending(&database);
+    let before = database.everything();
+
+    let file = database
+        .url()
+        .strip_prefix("sqlite://")
+        .expect("a SQLite URL");
+    let serving =
+        std::fs::File::create(format!("{file}.serving")).expect("the directory is writable");
+    serving.lock().expect("nothing else serves the file");
+    for command in ["migrate", "key list"] {
+        let printed = run(&database, command, &[], 1);
+        assert!(printed.contains("another process serves"), "{printed}");
+    }
+    assert_eq!(database.everything(), before);
+
+    serving.unlock().expect("it is locked");
+    assert!(run(&database, "migrate", &[], 0).contains(pending));
+}
+
+#[test]
+fn postgres_is_not_migrated_while_an_old_version_is_connected() {
+    let database = Database::migrated(Dialect::Postgres);
+    let pending = make_a_migration_pending(&database);
+    let before = database.everything();
+
+    let old = Database::guest(database.url());
+    // The sessions of version 0.3.0, and those of the versions before it.
+    for name in ["order-service/0.3.0", "order-service"] {
+        old.execute(&format!("SET application_name = '{name}'"));
+        for command in ["migrate", "serve"] {
+            let printed = run(&database, command, &[], 1);
+            assert!(
+                printed.contains("an older version is still connected"),
+                "{printed}"
+            );
+        }
+    }
+    assert_eq!(database.everything(), before);
+
+    old.execute("SET application_name = 'psql'");
+    let url = config(database.url(), &[]).database;
+    let _new_replica = Db::open(&url).expect("the database opens");
+    let applied = migrate(&url).expect("other clients and this version do not count");
+    assert_eq!(applied, [pending]);
+}
+
+on_both_databases! {
+    /// The first server that is upgraded changes the schema under all others, and the way back is a
+    /// start on that schema. A compatible migration only adds: the statements that are prepared
+    /// already, and new ones, have to ignore what it has added.
+    async fn compatible_additions_of_a_newer_version_are_ignored(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let before = create(&shop, "before").await;
+        assert_eq!(relay.step().await, 1);
+
+        for table in world.database().everything().keys() {
+            world.database().execute(&format!("ALTER TABLE {table} ADD COLUMN added TEXT"));
+        }
+        record_migration(world.database(), "99991231000001compatible");
+        assert_eq!(create(&shop, "before").await, before);
+        let after = create(&shop, "after").await;
+        assert_eq!(relay.step().await, 1);
+
+        world.restart(&[]).await;
+        let shop = shop.at(world.address());
+        assert_eq!(create(&shop, "after").await, after);
+        create(&shop, "back").await;
+        assert_eq!(relay.step().await, 1);
+        assert_eq!(erp.orders(), ["web/before", "web/after", "web/back"]);
+        assert_eq!(Tally::of(world.database()), Tally::orders(3));
+    }
+
+    async fn a_running_process_is_not_ready_once_its_database_is_too_new(world: World) {
+        world.shop().get("/readyz").await.expect(200);
+        record_migration(world.database(), "20990101000000");
+        let response = world.shop().get("/readyz").await.expect(503);
+        assert!(response.text().contains("of another version"), "{}", response.text());
+    }
+}
+
+on_postgres! {
+    /// The lock stands for a server that freezes. The next start may find another one.
+    async fn a_hung_schema_check_fails_startup(world: World) {
+        let _frozen = OpenTransaction::begin(world.database(), "LOCK TABLE __diesel_schema_migrations");
+        let url = world.database().url();
+        let patient = format!("{url}{}options=-clock_timeout%3D0", if url.contains('?') { '&' } else { '?' });
+        let error = migrate(&config(&patient, &[]).database).expect_err("no answer comes");
+        assert!(error.to_string().contains("does not respond"), "{error}");
+    }
+
+    async fn a_migration_ends_with_its_process(world: World) {
+        if world.count("pg_settings WHERE name = 'client_connection_check_interval'") == 0 {
+            return;
+        }
+        make_a_migration_pending(world.database());
+        world.database().execute(
+            "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(600); RETURN NEW; END $$; \
+             CREATE TRIGGER slow BEFORE INSERT ON __diesel_schema_migrations FOR EACH ROW EXECUTE FUNCTION slow()",
+        );
+        let at_work = || world.count("pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'");
+        let (process, soon) = (Process::spawn(world.database().url(), &[]), std::time::Duration::from_mins(3));
+        until(soon, "the migration has begun", || at_work() == 1);
+        process.kill();
+        until(soon, "the server has ended it", || at_work() == 0);
+    }
+
+    async fn a_migration_does_not_queue_for_a_table_ahead_of_the_requests(world: World) {
+        let url = config(world.database().url(), &[]).database;
+        make_a_migration_pending(world.database());
+        let forgotten = OpenTransaction::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
+        assert!(migrate(&url).expect_err("the table is held").to_string().ends_with("try again later"));
+        forgotten.roll_back();
+        assert_eq!(migrate(&url).expect("the table is free").len(), 1);
+    }
+}
