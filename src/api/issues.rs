@@ -228,10 +228,13 @@ fn read_page(db: &mut Db, tenant_id: &TenantId, query: &Query) -> Result<Page, D
     let ids: Vec<&OrderId> = messages.iter().map(|message| &message.order_id).collect();
     let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
     let names = names(db, tenant_id, &ids[..fit])?;
-    let limit = i64::try_from(fit)
-        .ok()
-        .filter(|_| fit < ids.len())
-        .unwrap_or(query.limit());
+
+    let all_orders_fit = fit == ids.len();
+    let limit = if all_orders_fit {
+        query.limit()
+    } else {
+        i64::try_from(fit).unwrap_or(query.limit())
+    };
     let cursor_of = |entry: &issues::OpenIssue| {
         let (created_at, id) = entry.position();
         Cursor {

@@ -265,7 +265,8 @@ fn prepare(
         check_secret(config, "--api-key-env", name)?;
     }
     let known = shop::find(db, tenant, channel)?;
-    if let Some(url) = args.url.as_deref().filter(|_| known.is_none()) {
+    let is_new_channel = known.is_none();
+    if is_new_channel && let Some(url) = args.url.as_deref() {
         let has_url = |other: &Shop| {
             other
                 .url

@@ -62,7 +62,9 @@ pub fn lock_target(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Comman
     let is_rejected = order
         .as_ref()
         .is_some_and(|order| order.has_open_rejection() && order.operation_id == operation_id);
-    let Some(order) = order.filter(|_| is_rejected || status == Status::Unresolved) else {
+    let needs_resolution = is_rejected || status == Status::Unresolved;
+    let order_to_resolve = if needs_resolution { order } else { None };
+    let Some(order) = order_to_resolve else {
         let links = Links::default().with("target", operation_path(operation_id));
         let detail = format!("The operation is {status}.");
         return Err(Problem {

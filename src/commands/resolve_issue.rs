@@ -105,14 +105,19 @@ impl Command for ResolveIssue {
             let detail = "There is no open shop issue with this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
-        // The issue that represents the entry may be no difference, and is deleted when it ends.
-        let accepted = order
-            .as_ref()
-            .filter(|_| resolution == IssueResolution::Accept);
+
+        // An acceptance is recorded for the order. The issue that represents the entry may be no
+        // difference, and is deleted when it ends.
+        let is_accepted = resolution == IssueResolution::Accept;
+        let target = if is_accepted && let Some(order) = &order {
+            order.order_id.as_str()
+        } else {
+            self.issue_id.as_str()
+        };
         let entry = Entry {
             tenant_id: &request.tenant_id,
             decision_id: &request.operation_id,
-            target: accepted.map_or(self.issue_id.as_str(), |order| order.order_id.as_str()),
+            target,
             who: &request.client_id,
             decision,
             erp_reference: None,
@@ -138,7 +143,11 @@ impl Command for ResolveIssue {
             id_field: DELIVERY_ID,
             path: "/v1/stuck".to_owned(),
             id: self.issue_id,
-            order_id: order.filter(|_| has_message).map(|order| order.order_id),
+            order_id: if has_message {
+                order.map(|order| order.order_id)
+            } else {
+                None
+            },
             has_message,
         })
     }

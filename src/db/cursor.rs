@@ -47,9 +47,13 @@ impl Cursor {
         cursor: impl Fn(&T) -> Cursor,
     ) -> Option<Cursor> {
         let limit = usize::try_from(limit).unwrap_or_default();
-        let more = entries.len() > limit;
+        let is_last_page = entries.len() <= limit;
+        if is_last_page {
+            return None;
+        }
+
         entries.truncate(limit);
-        entries.last().filter(|_| more).map(cursor)
+        entries.last().map(cursor)
     }
 }
 

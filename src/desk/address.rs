@@ -196,12 +196,11 @@ async fn page(
 
     let is_submitted = error.is_some() || country_change.is_some();
     // The warning must not hide a change that was made since the form was opened.
-    let version = context
-        .field("version")
-        .parse()
-        .ok()
-        .filter(|_| error.is_none())
-        .unwrap_or(row.version);
+    let version = if error.is_some() {
+        row.version
+    } else {
+        context.field("version").parse().unwrap_or(row.version)
+    };
     let value = |name: &str, stored: Option<&String>| {
         if is_submitted {
             context.field(name).to_owned()

@@ -27,11 +27,14 @@ impl MoneyForm {
             max,
             step: Decimal::new(1, digits),
         };
-        let payable = balance
-            .payable()
-            .filter(|_| !balance.paid.is_zero() && ledger.state().takes_payments());
+        let takes_further_payment = !balance.paid.is_zero() && ledger.state().takes_payments();
+        let payable = if takes_further_payment {
+            balance.payable().unwrap_or_default()
+        } else {
+            Decimal::ZERO
+        };
         let forms = [
-            form(true, ledger.payment_due(), payable.unwrap_or_default()),
+            form(true, ledger.payment_due(), payable),
             form(false, ledger.refund_due(), balance.net_paid()),
         ];
         forms

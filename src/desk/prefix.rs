@@ -18,10 +18,11 @@ pub async fn middleware(
         .headers()
         .get(CONTENT_TYPE)
         .is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
-    let Some(prefix) = prefix::of(response.request())
-        .filter(|_| is_html)
-        .map(str::to_owned)
-    else {
+    if !is_html {
+        return Ok(response);
+    }
+
+    let Some(prefix) = prefix::of(response.request()).map(str::to_owned) else {
         return Ok(response);
     };
     Ok(response.map_body(|_, body| match body.try_into_bytes() {

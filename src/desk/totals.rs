@@ -37,11 +37,11 @@ pub fn of(order: &Order) -> Vec<Row> {
     } else {
         (None, tax)
     };
-    let net = order
-        .totals
-        .as_ref()
-        .and_then(|totals| totals.net)
-        .filter(|_| !order.prices_include_tax);
+    let net = if order.prices_include_tax {
+        None
+    } else {
+        order.totals.as_ref().and_then(|totals| totals.net)
+    };
     let subtotal = sum(order.items.iter().map(|line| line.total)).or(net);
     let total = order.gross();
     let rest = total
@@ -71,9 +71,12 @@ pub fn of_balance(balance: &Balance) -> Vec<Row> {
     let deducted = |amount: Decimal| unless_zero(Some(-amount));
     let owed = balance.owed();
     let is_overpaid = owed.is_some_and(|owed| owed > Decimal::ZERO);
-    let net_sale = balance
-        .net_sale()
-        .filter(|_| balance.net_sale() != balance.total);
+    let repeats_total = balance.net_sale() == balance.total;
+    let net_sale = if repeats_total {
+        None
+    } else {
+        balance.net_sale()
+    };
     let net_paid = Some(balance.net_paid()).filter(|net_paid| *net_paid != balance.paid);
     known([
         ("Credited", deducted(balance.credited()), false),

@@ -101,10 +101,12 @@ impl Shop {
     /// The name of the variable that [`Shop::webhook_secret`] needs.
     #[must_use]
     pub fn secret_variable(&self) -> &str {
-        self.api_key_name
-            .as_deref()
-            .filter(|_| self.secret_name.is_empty())
-            .unwrap_or(&self.secret_name)
+        let has_own_secret = !self.secret_name.is_empty();
+        if has_own_secret {
+            return &self.secret_name;
+        }
+
+        self.api_key_name.as_deref().unwrap_or_default()
     }
 
     /// The secret of its webhooks, if its variable is set. The shop shows it to its staff, so a
@@ -273,7 +275,11 @@ pub fn find(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<Option<S
 /// Queues a fetch of an order from its shop. Returns `false` if there is no shop with an API.
 pub fn request_fetch(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<bool, DbError> {
     let has_api = find(db, tenant_id, &order.channel)?.is_some_and(|shop| shop.url.is_some());
-    let Some(key) = OrderKey::of(tenant_id, order).filter(|_| has_api) else {
+    if !has_api {
+        return Ok(false);
+    }
+
+    let Some(key) = OrderKey::of(tenant_id, order) else {
         return Ok(false);
     };
     events::enqueue(db, &key, events::Source::Fetch, String::new())?;
@@ -441,10 +447,14 @@ pub fn next_open_orders(
         .limit(limit.into())
         .select((orders::created_at, orders::external_order_id.assume_not_null()))
         .load(conn))?;
-    let until = found
-        .last()
-        .filter(|_| found.len() == usize::from(limit))
-        .map(|(created_at, _)| *created_at);
+
+    // After the last page, the next call begins with the oldest order again.
+    let is_full_page = found.len() == usize::from(limit);
+    let until = if is_full_page {
+        found.last().map(|(created_at, _)| *created_at)
+    } else {
+        None
+    };
     if until != shop.compared_until {
         let row = shops::table.find((&shop.tenant_id, &shop.channel));
         on_db!(db, conn => diesel::update(row).set(shops::compared_until.eq(until)).execute(conn))?;

@@ -184,9 +184,11 @@ fn responses_are_replayed(
             last.as_ref()
                 .is_some_and(|response| response.header("idempotent-replayed").is_some())
         });
-        let response = last
-            .filter(|_| found)
-            .ok_or_else(|| format!("{}: no replay", entry.key))?;
+        if !found {
+            return Err(format!("{}: no replay", entry.key));
+        }
+
+        let response = last.expect("a replay was found");
         let replayed = response.header("idempotent-replayed");
         if replayed.as_deref() == Some("true") && stored_response(&response) == entry.responses[0] {
             return Ok(());

@@ -427,7 +427,11 @@ impl Service {
             order_at: self.now,
             refunds: Vec::new(),
         };
-        let Some(comparison) = self.comparison.as_ref().filter(|_| self.outbox.is_empty()) else {
+        if !self.outbox.is_empty() {
+            return;
+        }
+
+        let Some(comparison) = &self.comparison else {
             return;
         };
         let planned = bookkeeping::plan(self.bookkeeping, &history, &self.ledger, comparison);

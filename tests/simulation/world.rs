@@ -34,8 +34,14 @@ impl World {
                 ..Capabilities::default()
             }
         };
+        let invoice = if setup.erp_amends {
+            setup.invoice
+        } else {
+            None
+        };
+
         World {
-            service: Service::new(&shop, erp, setup.invoice.filter(|_| setup.erp_amends), bug),
+            service: Service::new(&shop, erp, invoice, bug),
             shop,
             sale: None,
             tick: 0,
@@ -151,7 +157,9 @@ impl World {
         self.poll_shop();
         self.run_workers();
         // An order that differs is checked again, although nothing has changed.
-        if let Some(sale) = self.sale.as_ref().filter(|_| self.service.differs()) {
+        if let Some(sale) = &self.sale
+            && self.service.differs()
+        {
             self.service.poll(sale);
         }
     }

@@ -248,10 +248,12 @@ impl<'a> Client<'a> {
         let is_sent = |header: &&Header| {
             request.credential == Credential::Own || !header.is(&self.options.auth_header)
         };
-        let other_auth = self
-            .other_auth
-            .as_ref()
-            .filter(|_| request.credential == Credential::Other);
+        let is_other_client = request.credential == Credential::Other;
+        let other_auth = if is_other_client {
+            self.other_auth.as_ref()
+        } else {
+            None
+        };
         for header in self.headers.iter().filter(is_sent).chain(other_auth) {
             lines.push(format!("{}: {}", header.name, header.value));
         }

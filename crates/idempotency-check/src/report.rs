@@ -186,7 +186,7 @@ impl fmt::Display for Finding {
         if self.verdict == Verdict::Failed || f.alternate() {
             writeln!(f, "{:14}Harm: {}", "", self.harm)?;
         }
-        if let Some(cause) = self.likely_cause.filter(|_| is_unsafe) {
+        if is_unsafe && let Some(cause) = self.likely_cause {
             writeln!(f, "{:14}Likely cause: {cause}", "")?;
             writeln!(f, "{:14}Guide: {GUIDE}", "")?;
         }

@@ -240,9 +240,15 @@ impl Session<'_> {
         let mut problems = Problems::default();
         self.follow_goods(&goal, &mut self.sale_of(&goal).await?, &mut problems)
             .await?;
+
         // The message that began a stop has reported its problems.
-        let problem = problems.text().filter(|_| goal.ledger.stop().is_none());
-        problem.map_or(Ok(()), |problem| Err(Failure::Conflict(problem)))
+        if goal.ledger.stop().is_some() {
+            return Ok(());
+        }
+
+        problems
+            .text()
+            .map_or(Ok(()), |problem| Err(Failure::Conflict(problem)))
     }
 
     async fn sale_of(&self, goal: &Goal<'_>) -> Result<Sale, Failure> {

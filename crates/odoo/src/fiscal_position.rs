@@ -68,6 +68,11 @@ impl Session<'_> {
                 &["id"],
             )
             .await?;
-        Ok(ids(&found).pop().filter(|_| found.len() == 1))
+        let is_unique = found.len() == 1;
+        if !is_unique {
+            return Ok(None);
+        }
+
+        Ok(ids(&found).pop())
     }
 }

@@ -23,9 +23,12 @@ pub(super) fn unit_price(
     }
     let whole = amount(line).ok_or(NoPrice::TooLarge)?;
     // Prefer the stated price, which staff will compare, unless a discount or tax changes it.
-    let stated = line
-        .unit_price
-        .filter(|_| on_top.is_zero() && qty == line.qty);
+    let stated_price_applies = on_top.is_zero() && qty == line.qty;
+    let stated = if stated_price_applies {
+        line.unit_price
+    } else {
+        None
+    };
     let stated = stated.and_then(|price| price.checked_div(line.price_base_qty));
     let matches_total = |price: &Decimal| {
         price

@@ -315,7 +315,8 @@ impl Fetcher<'_> {
         for Named(name, id) in &self.options.sales.taxes {
             let id = i64::from(*id);
             let (_, rate) = tax::key(name);
-            if let Some(rate) = exact(rate).filter(|_| taxes.iter().all(|tax| tax.id != id)) {
+            let is_listed = taxes.iter().any(|tax| tax.id == id);
+            if !is_listed && let Some(rate) = exact(rate) {
                 taxes.push(Tax::new(id, String::new(), rate, false));
             }
         }

@@ -42,7 +42,13 @@ impl Session<'_> {
             .page(SALE, domain, super::FIELDS, Some(PAGE))
             .await?;
         let last = rows.last().and_then(|row| value::id(row, &["id"]));
-        let next = last.filter(|_| rows.len() == PAGE).map(|id| id.to_string());
+        let is_full_page = rows.len() == PAGE;
+        let next = if is_full_page {
+            last.map(|id| id.to_string())
+        } else {
+            None
+        };
+
         let mut orders = Vec::new();
         for row in &rows {
             orders.extend(listed(row, self.is_cancelled(row).await?));

@@ -156,7 +156,11 @@ async fn with_addresses(rest: &Rest, party: Json, addresses: &[Json]) -> Result<
     } else {
         distinct(lacking)
     };
-    let Some(id) = value::id(&party, &["id"]).filter(|_| !lacking.is_empty()) else {
+    if lacking.is_empty() {
+        return Ok(party);
+    }
+
+    let Some(id) = value::id(&party, &["id"]) else {
         return Ok(party);
     };
     let change = Json::object([("addresses", value::create(lacking))]);

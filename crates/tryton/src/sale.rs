@@ -272,7 +272,9 @@ impl LineMapping<'_, '_> {
     }
 
     fn taxes(&self, product: Option<&Product>) -> Result<Vec<i64>, Failure> {
-        if let Some(product) = product.filter(|_| self.own_taxes) {
+        if self.own_taxes
+            && let Some(product) = product
+        {
             // Bounds the request, since every line gets a copy.
             if product.taxes.as_ref().is_some_and(|taxes| taxes.len() > 50) {
                 return Err(rejected(

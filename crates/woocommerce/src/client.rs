@@ -90,10 +90,14 @@ impl RestClient {
             let Err(error) = check_status(&url, &response) else {
                 return parse(&response.body).ok_or_else(|| unexpected_body(&response.body));
             };
-            let delay = error
-                .rate_limit_delay(retries)
-                .filter(|_| self.waits_for_rate_limit);
-            tokio::time::sleep(delay.ok_or(error)?).await;
+            if !self.waits_for_rate_limit {
+                return Err(error);
+            }
+
+            let Some(delay) = error.rate_limit_delay(retries) else {
+                return Err(error);
+            };
+            tokio::time::sleep(delay).await;
             retries += 1;
         }
     }

@@ -63,7 +63,11 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         identity: text(&body, "order_key").map(|key| shortened(&key)),
         created_at: instant(&body, "date_created_gmt"),
         // An order in the trash may still have the date of its last edit.
-        modified_at: instant(&body, "date_modified_gmt").filter(|_| !deleted),
+        modified_at: if deleted {
+            None
+        } else {
+            instant(&body, "date_modified_gmt")
+        },
         order: to_order(&body, channel, settings),
         ambiguous_lines: ambiguous_lines(&body, settings),
         standard_lines: AddressLines {

@@ -205,7 +205,7 @@ pub fn of_operations(
                 .flatten()
                 .max(Some(message.next_attempt_at));
             let waits = matches!(progress, Progress::Waiting | Progress::Retrying);
-            let next_attempt_at = next.filter(|_| waits).map(db::rfc3339);
+            let next_attempt_at = if waits { next.map(db::rfc3339) } else { None };
             let delivery = match message.destination {
                 Destination::Erp | Destination::Refunds => Delivery::Erp(ErpDelivery {
                     state,

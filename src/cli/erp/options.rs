@@ -82,11 +82,13 @@ fn options_of(driver: &dyn Driver) -> Vec<Arg> {
         ),
     ];
     let own = driver.declare(Command::new(driver.name()));
-    remote
-        .into_iter()
-        .filter(|_| driver.is_remote())
-        .chain(own.get_arguments().cloned())
-        .collect()
+
+    let mut options = Vec::new();
+    if driver.is_remote() {
+        options.extend(remote);
+    }
+    options.extend(own.get_arguments().cloned());
+    options
 }
 
 impl FromArgMatches for ErpOptions {

@@ -176,9 +176,12 @@ impl Family {
 
     /// What follows the order, once it is made.
     pub fn follower(&self, response: &Response) -> Option<Intent> {
-        let made: Value = serde_json::from_str(&response.body)
-            .ok()
-            .filter(|_| response.status == 201)?;
+        let is_created = response.status == 201;
+        if !is_created {
+            return None;
+        }
+
+        let made: Value = serde_json::from_str(&response.body).ok()?;
         let order_id = made["orderId"].as_str()?;
         let key = |what: &str| format!("{}-{what}", self.order.key);
         let currency = self.order_body["currency"].as_str()?.to_uppercase();

@@ -58,7 +58,11 @@ impl Bookkeeping {
     /// Whether the time has come to invoice an order.
     #[must_use]
     pub fn is_invoice_due(&self, ledger: &Ledger) -> bool {
-        match self.invoice.filter(|_| ledger.state().is_in_erp()) {
+        if !ledger.state().is_in_erp() {
+            return false;
+        }
+
+        match self.invoice {
             None => false,
             Some(InvoiceWhen::Shipped) => has_shipped(ledger),
             Some(InvoiceWhen::Paid) => {

@@ -33,10 +33,13 @@ impl Changes {
     /// Builds a page from the ERP's rows, which give the cursor.
     #[must_use]
     pub fn page(rows: &[Json], sales: Vec<ChangedSale>, erp_time: Option<Timestamp>) -> Changes {
-        let next = rows
-            .last()
-            .filter(|_| rows.len() >= PAGE)
-            .and_then(|row| value::id(row, &["id"]));
+        let is_full_page = rows.len() >= PAGE;
+        let next = if is_full_page {
+            rows.last().and_then(|row| value::id(row, &["id"]))
+        } else {
+            None
+        };
+
         Changes {
             sales,
             next,

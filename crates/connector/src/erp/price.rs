@@ -79,17 +79,24 @@ pub fn unit_price(
     };
     let net = whole.checked_sub(tax).ok_or(NoPrice::TooLarge)?;
     let nearest = net.checked_div(qty).ok_or(NoPrice::TooLarge)?;
+
     // Prefer the stated price, which staff will compare, unless a discount or tax changes it.
-    let stated = line
-        .unit_price
-        .filter(|_| !takes_tax_out && qty == line.qty);
+    let stated_price_applies = !takes_tax_out && qty == line.qty;
+    let stated = if stated_price_applies {
+        line.unit_price
+    } else {
+        None
+    };
     let stated = stated
         .and_then(|price| price.checked_div(line.price_base_qty))
         .unwrap_or(nearest);
+
     // The ERP adds the tax again, and rounds both parts.
-    let rate = sum(line.taxes.iter().map(|tax| tax.rate))
-        .filter(|_| takes_tax_out)
-        .unwrap_or_default();
+    let rate = if takes_tax_out {
+        sum(line.taxes.iter().map(|tax| tax.rate)).unwrap_or_default()
+    } else {
+        Decimal::ZERO
+    };
     let matches_total = |price: &Decimal| {
         let net = price.checked_mul(qty)?;
         let tax = net.checked_mul(rate / Decimal::ONE_HUNDRED)?;

@@ -119,6 +119,8 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
         .flat_map(|named| named_lines(named, order, digits))
         .collect();
     let rest = refund.amount - total(&items);
+
+    // A few cents come from the shop's rounding, and go to the first line.
     let is_rounding = rest.abs() <= tolerance::lines_of_refund(order.minor_unit());
     if is_rounding && let Some(first) = items.first_mut() {
         first.total = first.total.map(|total| total + rest);
@@ -165,10 +167,12 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
         order.external_order_number.as_deref().unwrap_or_default()
     );
     let line = |(line, part): Part<'_>| {
-        let own = line
-            .name
-            .as_deref()
-            .filter(|_| line.kind == LineKind::GiftCard);
+        let keeps_own_name = line.kind == LineKind::GiftCard;
+        let own = if keeps_own_name {
+            line.name.as_deref()
+        } else {
+            None
+        };
         credit_line(
             line,
             own.unwrap_or(name.trim_end()).to_owned(),

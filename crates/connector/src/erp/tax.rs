@@ -137,7 +137,12 @@ impl<'a> TaxResolver<'a> {
             });
         let mut taxes = Vec::new();
         for rate in tax_rates(line)? {
-            let wanted = (rate, exemption.filter(|_| rate.is_zero()));
+            // Only a rate of zero can be an exemption.
+            let wanted = if rate.is_zero() {
+                (rate, exemption)
+            } else {
+                (rate, None)
+            };
             let tax = match self.found.borrow_mut().entry(wanted) {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(new) => {

@@ -87,7 +87,11 @@ pub fn customer_name(order: &Order) -> String {
 #[must_use]
 pub fn returning_customer(order: &Order) -> Option<&str> {
     let is_guest = order.customer.as_ref().and_then(|customer| customer.guest) == Some(true);
-    order.customer_id.as_deref().filter(|_| !is_guest)
+    if is_guest {
+        return None;
+    }
+
+    order.customer_id.as_deref()
 }
 
 /// The buyer's VAT number. It separates a company from the private person with the same account.
@@ -147,14 +151,13 @@ pub const PAYMENT: &str = "Payment received:";
 pub fn markers(delivery: &Outgoing) -> Result<Vec<String>, Failure> {
     let note = payment(delivery)?;
     let has_reference = super::payment::read(delivery)?.reference.is_some();
-    let what = note
-        .rsplit_once("\nPayment: ")
-        .filter(|_| has_reference)
-        .map(|(what, _)| format!("{what}\nPayment: "));
-    Ok(what
-        .into_iter()
-        .chain([delivery.message_id.clone()])
-        .collect())
+
+    let mut markers = Vec::new();
+    if has_reference && let Some((text_before_ids, _)) = note.rsplit_once("\nPayment: ") {
+        markers.push(format!("{text_before_ids}\nPayment: "));
+    }
+    markers.push(delivery.message_id.clone());
+    Ok(markers)
 }
 
 /// The text of a payment note, the same in every attempt.

@@ -21,11 +21,8 @@ const UNCONTESTED: &str =
 pub fn two_keys(session: &mut Session<'_>) -> RuleResult {
     let request = session.client.new_request();
     let first = session.create(&request)?;
-    if let Some(pointer) = session
-        .options
-        .id
-        .as_ref()
-        .filter(|_| session.result(&first).is_none())
+    if let Some(pointer) = &session.options.id
+        && session.result(&first).is_none()
     {
         let body = session.excerpt(&first.body);
         return Err(Error::Options(format!("--id: the response has no {pointer}: {body}")).into());

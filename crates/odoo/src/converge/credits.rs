@@ -225,15 +225,14 @@ impl<'a> Planner<'a> {
             // With the whole link, Odoo would invoice this much again.
             let twice = sold.qty + *linked - books.invoiced(sold.id);
             let credited = books.credited_by_staff(sold.id).min(twice).min(*linked);
+            if credited <= Decimal::ZERO {
+                continue;
+            }
+
             let names_goods = |item: &RefundedLine| {
                 line.line_id.as_ref() == Some(&item.line_id) && !item.qty.is_zero()
             };
-            let Some(place) = missing
-                .items
-                .iter()
-                .position(names_goods)
-                .filter(|_| credited > Decimal::ZERO)
-            else {
+            let Some(place) = missing.items.iter().position(names_goods) else {
                 continue;
             };
             let value = position

@@ -60,7 +60,11 @@ impl Session<'_> {
                 .into_iter()
                 .find(|change| change.field == ChangedField::ShippingAddress);
             if address.is_some() || !has_failed {
-                let text = address.filter(|_| has_failed).map(|change| change.new);
+                let text = if has_failed {
+                    address.map(|change| change.new)
+                } else {
+                    None
+                };
                 self.warn(
                     sale.open_deliveries(),
                     Warning::WrongAddress,
@@ -113,9 +117,8 @@ impl Session<'_> {
             .books
             .invoices()
             .find(|invoice| invoice.status == Status::Posted);
-        if let Some(invoice) =
-            posted.filter(|_| linked_id(&sale.record, "partner_id") != Some(buyer.customer))
-        {
+        let changes_customer = linked_id(&sale.record, "partner_id") != Some(buyer.customer);
+        if changes_customer && let Some(invoice) = posted {
             values = json!({"partner_shipping_id": recipient});
             if goal.touches(&[ChangedField::BillingAddress, ChangedField::CompanyNumbers]) {
                 let number = invoice.number.as_deref().unwrap_or_default();

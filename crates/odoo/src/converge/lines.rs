@@ -257,7 +257,11 @@ impl Session<'_> {
             ))
         };
         let remainder = comparison::rounding(&totals, order).map_err(differs)?;
-        let Some(remainder) = remainder.filter(|_| is_exact) else {
+        if !is_exact {
+            return Ok(());
+        }
+
+        let Some(remainder) = remainder else {
             return Ok(());
         };
         let name = format!("sale ({})", sale.name());
@@ -300,7 +304,11 @@ pub(super) fn difference(position: &Position<'_>) -> Option<String> {
             position.sold.qty
         ));
     }
-    let stock = position.sold.stock.filter(|_| position.is_followed)?;
+    if !position.is_followed {
+        return None;
+    }
+
+    let stock = position.sold.stock?;
     if stock.kept > position.ordered {
         return Some(format!(
             "the customer has received {} of '{name}', and the order now has {}",

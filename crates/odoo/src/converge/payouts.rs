@@ -206,10 +206,11 @@ impl Session<'_> {
         problems: &mut Problems,
     ) -> Result<(), Failure> {
         // Without a journal nothing is paid out, and the API user need not see payments.
-        let Some(refund_id) = goal
-            .refund_id()
-            .filter(|_| !self.options.sales.journals.is_empty())
-        else {
+        if self.options.sales.journals.is_empty() {
+            return Ok(());
+        }
+
+        let Some(refund_id) = goal.refund_id() else {
             return Ok(());
         };
         let payments = self.read_payments(goal, sale).await?;

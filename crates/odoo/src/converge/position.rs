@@ -106,7 +106,12 @@ impl Position<'_> {
     /// Whether an earlier attempt has ended after the first of its two
     /// [writes](Session::write_quantities), and left the line with the quantity to deliver.
     fn is_half_written(&self) -> bool {
-        let Some(stock) = self.sold.stock.filter(|_| self.goal.delivery.number > 1) else {
+        let is_retry = self.goal.delivery.number > 1;
+        if !is_retry {
+            return false;
+        }
+
+        let Some(stock) = self.sold.stock else {
             return false;
         };
         let open = self.goods(stock, self.ordered).open();

@@ -18,7 +18,11 @@ impl Session<'_> {
         goal: &Goal<'_>,
         sale: &mut Sale,
     ) -> Result<(), Failure> {
-        let Some(stop) = goal.ledger.stop().filter(|_| sale.is_confirmed()) else {
+        if !sale.is_confirmed() {
+            return Ok(());
+        }
+
+        let Some(stop) = goal.ledger.stop() else {
             return Ok(());
         };
         let stopped = self.stop_deliveries(sale.id, stop).await;

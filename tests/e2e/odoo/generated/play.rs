@@ -307,9 +307,13 @@ impl<'a> Play<'a> {
 
     /// Prints the sequence's first violation, with both sides.
     pub fn judge(&mut self, when: &str, check: fn(&Play<'_>) -> Result<(), Violation>) {
-        let Some(violation) = check(self).err().filter(|_| !self.has_failed) else {
+        let Err(violation) = check(self) else {
             return;
         };
+        if self.has_failed {
+            return;
+        }
+
         self.has_failed = true;
         println!(
             "SEED={} SEQUENCES=1: {violation:?} {when}\n{}",

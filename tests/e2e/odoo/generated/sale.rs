@@ -350,7 +350,11 @@ impl<'a> Sale<'a> {
     /// Receives up to so many pieces of a line from the customer.
     pub fn take_back(&self, line: &Line, most: i64) {
         let qty = most.min(line.kept);
-        let Some(left) = self.moves(line, "state = 'done'").pop().filter(|_| qty > 0) else {
+        if qty <= 0 {
+            return;
+        }
+
+        let Some(left) = self.moves(line, "state = 'done'").pop() else {
             return;
         };
         let row = json!([0, 0, {"move_id": left.id, "product_id": left.product_id, "quantity": qty, "to_refund": true}]);

@@ -261,7 +261,12 @@ impl Protocol {
         let Relay::Leased(lease) = state.relays[relay] else {
             return;
         };
-        let Some(since) = lease.unknown.filter(|_| !self.has(Flaw::SendsUnverified)) else {
+        let unknown = if self.has(Flaw::SendsUnverified) {
+            None
+        } else {
+            lease.unknown
+        };
+        let Some(since) = unknown else {
             state.relays[relay] = Relay::MaySend(lease, Uncertainty::None);
             return;
         };
