@@ -107,7 +107,7 @@ fn write_finding(finding: &Finding) -> io::Result<()> {
     writeln!(
         stdout(),
         "{}\t{}\t{}\t{}\t{}",
-        finding.difference.as_str(),
+        finding.kind.as_str(),
         printable(&finding.reference),
         column(finding.order_id.as_deref()),
         column(finding.erp_reference.as_deref()),

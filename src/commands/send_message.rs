@@ -12,7 +12,7 @@ use crate::money::exact;
 use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::store::mail::recipient::{self, Recipient};
-use crate::store::mail::template::{self, Facts, Locale, Template};
+use crate::store::mail::template::{self, Locale, Template, TemplateInput};
 use crate::store::mail::{self, Message, Status};
 use crate::store::order;
 
@@ -62,12 +62,12 @@ impl Command for SendMessage {
             return Err(Problem::about_order(Code::NothingPaid, detail, &order.order_id).into());
         }
         let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&content));
-        let facts = Facts {
+        let input = TemplateInput {
             order_id: &order.order_id,
             order: &content,
             paid_amount: &order.paid_amount,
         };
-        let mail = mail(&recipient, template::fill(self.0.template, locale, facts)?);
+        let mail = mail(&recipient, template::fill(self.0.template, locale, input)?);
         let message_id = outbox::enqueue_mail(tx.db, cause(tx), &order, mail)?;
         let row = Message {
             tenant_id: tx.request.tenant_id.clone(),

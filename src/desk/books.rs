@@ -12,19 +12,19 @@ use crate::store::order_check::Verdict;
 /// A tenant's verdicts and debts.
 #[derive(Template)]
 #[template(path = "books.html")]
-pub struct Books {
+pub struct BooksSummary {
     checking: Checking,
     counts: VerdictCounts,
     debts: Vec<Debts>,
     needs_reindex: bool,
 }
 
-impl askama::filters::HtmlSafe for Books {}
+impl askama::filters::HtmlSafe for BooksSummary {}
 
-impl Books {
+impl BooksSummary {
     /// Counts and sums a tenant's orders.
-    pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<Books, DbError> {
-        Ok(Books {
+    pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<BooksSummary, DbError> {
+        Ok(BooksSummary {
             checking: verdicts::checking(db, tenant_id)?,
             counts: verdicts::counts(db, tenant_id)?,
             debts: debts::totals(db, tenant_id)?,

@@ -140,7 +140,7 @@ pub fn key_for(context: &DeskContext, id: &str) -> String {
 ///
 /// # Errors
 /// If the failure would be the same for the form's other commands.
-pub fn is_done(result: Result<(), Problem>) -> Result<bool, Problem> {
+pub fn is_done_or_unnecessary(result: Result<(), Problem>) -> Result<bool, Problem> {
     match result {
         Ok(()) => Ok(true),
         // Another operator was first.

@@ -5,7 +5,7 @@ use actix_web::HttpResponse;
 use askama::Template;
 use connector::erp::text::attributes;
 
-use super::command::{self, is_done, key_for};
+use super::command::{self, is_done_or_unnecessary, key_for};
 use super::display::counted;
 use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::layout::{Layout, with_done};
@@ -181,7 +181,9 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
         let id = &issue.dead_letter.operation_id;
         let since = issue.seen_at();
         is_complete &= issue.safety.is_safe()
-            && is_done(command::retry(&context, &key_for(&context, id), id, &since).await)?;
+            && is_done_or_unnecessary(
+                command::retry(&context, &key_for(&context, id), id, &since).await,
+            )?;
     }
     Ok(redirect(&with_done(
         "/desk/stuck",

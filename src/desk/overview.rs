@@ -6,7 +6,7 @@ use actix_web::HttpResponse;
 use askama::Template;
 use chrono::{DurationRound, TimeDelta};
 
-use super::books::Books;
+use super::books::BooksSummary;
 use super::chart::{Column, Histogram, axis_top, columns};
 use super::display::{DisplayTime, MAX_COUNT, capped_count, span};
 use super::layout::Layout;
@@ -38,7 +38,7 @@ const MISSED: i64 = 3;
 struct Page {
     layout: Layout,
     sentence: String,
-    books: Books,
+    books: BooksSummary,
     /// The connections that are in use.
     connections: Vec<Health>,
     /// The age of the oldest issue.
@@ -92,7 +92,7 @@ struct Channel {
 /// The query results for the page.
 struct OverviewData {
     tally: Tally,
-    books: Books,
+    books: BooksSummary,
     connections: Vec<Health>,
     /// The orders of all channels, by hour.
     hourly: Vec<i64>,
@@ -171,7 +171,7 @@ fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
     let counts = hourly_counts(db, tenant_id, now)?;
     Ok(OverviewData {
         tally: issues::tally(db, tenant_id, MAX_COUNT)?,
-        books: Books::read(db, tenant_id)?,
+        books: BooksSummary::read(db, tenant_id)?,
         connections: health::of_tenant(db, tenant_id)?,
         hourly: (0..HOURS)
             .map(|hour| counts.values().map(|counts| counts[hour]).sum())

@@ -42,7 +42,7 @@ const MAX_CONSECUTIVE_FAILURES: u32 = 100;
 
 crate::token_enum! {
     /// How an order differs between this service and the ERP.
-    pub enum Difference {
+    pub enum FindingKind {
         /// The ERP should have the order, but does not.
         Missing = "missing",
         /// The ERP has an order with a reference in our format that is unknown here.
@@ -58,7 +58,7 @@ crate::token_enum! {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The kind of difference.
-    pub difference: Difference,
+    pub kind: FindingKind,
     /// The permanent reference under which the order is exported.
     pub reference: String,
     /// Our order id; `None` for an extra order.
@@ -378,7 +378,7 @@ impl Reconciler {
         summary: &mut Summary,
         on_event: &mut impl FnMut(Event),
     ) -> Result<(), DbError> {
-        let (difference, detail) = match comparison {
+        let (kind, detail) = match comparison {
             Comparison::Equal => return Ok(()),
             Comparison::Pending => {
                 summary.pending += 1;
@@ -386,14 +386,14 @@ impl Reconciler {
             }
             Comparison::Missing(detail) => {
                 summary.missing += 1;
-                (Difference::Missing, detail)
+                (FindingKind::Missing, detail)
             }
             Comparison::Different(detail) => {
                 summary.different += 1;
-                (Difference::Different, detail)
+                (FindingKind::Different, detail)
             }
         };
-        let queued = fix && self.reexport(order, difference).await?;
+        let queued = fix && self.reexport(order, kind).await?;
         summary.queued += u64::from(queued);
         let detail = if queued {
             format!("{detail}; queued for re-export")
@@ -403,7 +403,7 @@ impl Reconciler {
         let reference = order.reference.clone();
         let order_id = Some(order.position.order_id.clone());
         on_event(Event::Found(Finding {
-            difference,
+            kind,
             reference,
             order_id,
             erp_reference,
@@ -414,9 +414,9 @@ impl Reconciler {
 
     /// Queues a re-export if the order was delivered and is now missing. Any other difference needs
     /// an operator. Returns whether it was queued.
-    async fn reexport(&self, order: &Order, difference: Difference) -> Result<bool, DbError> {
-        match (&order.export, difference) {
-            (ExportState::Delivered(_), Difference::Missing) => {}
+    async fn reexport(&self, order: &Order, kind: FindingKind) -> Result<bool, DbError> {
+        match (&order.export, kind) {
+            (ExportState::Delivered(_), FindingKind::Missing) => {}
             (
                 ExportState::Delivered(_)
                 | ExportState::Pending
@@ -458,7 +458,7 @@ fn extra(listed: Listed) -> Finding {
         "not known here"
     };
     Finding {
-        difference: Difference::Extra,
+        kind: FindingKind::Extra,
         reference,
         order_id: None,
         erp_reference,
@@ -468,7 +468,7 @@ fn extra(listed: Listed) -> Finding {
 
 fn not_compared(order: &Order, failure: &Failure) -> Finding {
     Finding {
-        difference: Difference::NotCompared,
+        kind: FindingKind::NotCompared,
         reference: order.reference.clone(),
         order_id: Some(order.position.order_id.clone()),
         erp_reference: order.erp_reference.clone(),

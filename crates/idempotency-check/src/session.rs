@@ -111,12 +111,8 @@ impl<'a> Session<'a> {
     /// Waits until the API accepts a new key again. That makes one effect.
     pub fn await_recovery(&mut self) -> Result<(), Error> {
         let deadline = Instant::now() + self.options.timeout;
-        let response = self.send_while(
-            "new key",
-            &self.client.new_request(),
-            deadline,
-            is_inconclusive,
-        )?;
+        let response =
+            self.send_while("new key", &self.client.new_request(), deadline, needs_retry)?;
         if response.is_success() {
             Ok(())
         } else {
@@ -128,7 +124,7 @@ impl<'a> Session<'a> {
     pub fn retry(&mut self, request: &Request, deadline: Instant) -> Result<Response, Error> {
         let already_done = self.options.already_done;
         self.send_while("retry", request, deadline, |result| {
-            is_inconclusive(result)
+            needs_retry(result)
                 && !result
                     .as_ref()
                     .is_ok_and(|response| Some(response.status) == already_done)
@@ -383,6 +379,7 @@ pub fn run_hook(option: &'static str, hook: &Hook<'_>) -> Result<String, Error> 
     })
 }
 
-fn is_inconclusive(result: &io::Result<Response>) -> bool {
+/// Whether the request has no final response yet: none has arrived, or it is a temporary one.
+fn needs_retry(result: &io::Result<Response>) -> bool {
     result.as_ref().map_or(true, Response::is_temporary)
 }

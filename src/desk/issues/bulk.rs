@@ -8,7 +8,7 @@ use super::dead_letter_view::DeadLetterView;
 use super::shop_view::ShopIssuesView;
 use crate::commands::Command;
 use crate::commands::retry_operation::RetryOperation;
-use crate::desk::command::{self, is_done, key_for};
+use crate::desk::command::{self, is_done_or_unnecessary, key_for};
 use crate::desk::display::counted;
 use crate::desk::issues;
 use crate::desk::layout::{Layout, with_done};
@@ -107,7 +107,8 @@ pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     let mut is_complete = true;
     // Oldest first, so that the ERP gets the orders in their sequence.
     for issue in selected.iter().rev() {
-        is_complete &= issue.obstacle.is_none() && is_done(submit(&context, action, issue).await)?;
+        is_complete &= issue.obstacle.is_none()
+            && is_done_or_unnecessary(submit(&context, action, issue).await)?;
     }
     let done = match action {
         _ if !is_complete => "partly",

@@ -79,7 +79,7 @@ impl Locale {
 
 /// The input of a template.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts<'a> {
+pub struct TemplateInput<'a> {
     /// Our order id, shown only if the shop sent no number or id.
     pub order_id: &'a str,
     /// The order with its lines.
@@ -117,10 +117,10 @@ struct LineContext {
 ///
 /// # Errors
 /// [`DbError::Bug`] if the template fails to render or the order is unreadable.
-pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text, DbError> {
+pub fn fill(template: Template, locale: Locale, input: TemplateInput<'_>) -> Result<Text, DbError> {
     let bug = |what: &str| DbError::Bug(format!("the message {template} in {locale} {what}"));
     let context =
-        context(facts, locale).ok_or_else(|| bug("is about an order that cannot be read"))?;
+        context(input, locale).ok_or_else(|| bug("is about an order that cannot be read"))?;
     let mut environment = Environment::empty();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_auto_escape_callback(|_| AutoEscape::None);
@@ -137,8 +137,8 @@ pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text
     })
 }
 
-fn context(facts: Facts<'_>, locale: Locale) -> Option<Context> {
-    let order = facts.order;
+fn context(input: TemplateInput<'_>, locale: Locale) -> Option<Context> {
+    let order = input.order;
     let currency = Currency::from_code(&order.currency)?;
     let money = |amount: Decimal| localised(&currency.format_amount(amount), locale);
     let number = order
@@ -156,11 +156,11 @@ fn context(facts: Facts<'_>, locale: Locale) -> Option<Context> {
         total: line.total.map(money),
     };
     Some(Context {
-        number: one_line(number.unwrap_or(facts.order_id)),
+        number: one_line(number.unwrap_or(input.order_id)),
         customer: order.customer.as_ref().and_then(recipient::name),
         lines: order.items.iter().map(line).collect(),
         total: order.gross().map(money),
-        paid: money(exact(facts.paid_amount)?),
+        paid: money(exact(input.paid_amount)?),
     })
 }
 
@@ -174,7 +174,7 @@ fn localised(decimal: &str, locale: Locale) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Facts, Locale, Template, Text, fill};
+    use super::{Locale, Template, TemplateInput, Text, fill};
     use crate::body::Body;
     use crate::json;
     use model::order::Order;
@@ -189,12 +189,12 @@ mod tests {
 
     fn filled(template: Template, locale: Locale, fields: &str, lines: &str) -> Text {
         let order = read(&format!(r#"{{{fields}"currency":"EUR","items":{lines}}}"#));
-        let facts = Facts {
+        let input = TemplateInput {
             order_id: "ord_1",
             order: &order,
             paid_amount: "12.5",
         };
-        fill(template, locale, facts).unwrap_or_else(|error| panic!("{template} {locale}: {error}"))
+        fill(template, locale, input).unwrap_or_else(|error| panic!("{template} {locale}: {error}"))
     }
 
     #[test]

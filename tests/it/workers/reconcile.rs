@@ -8,7 +8,7 @@ use order_service::connectors::{
     Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification,
 };
 use order_service::db::{self, Pool};
-use order_service::workers::reconcile::{Difference, Event, Finding, Reconciler, Summary};
+use order_service::workers::reconcile::{Event, Finding, FindingKind, Reconciler, Summary};
 use serde_json::{Value, json};
 
 use crate::issues::list;
@@ -348,14 +348,14 @@ on_either_database! {
         // read.
         orders[700] = orders[699].clone();
         let (summary, findings, _) = compare(&world, orders, 90).await;
-        let told: Vec<(Difference, &str, &str)> = findings.iter().map(|found| (found.difference, found.reference.as_str(), found.detail.as_str())).collect();
+        let told: Vec<(FindingKind, &str, &str)> = findings.iter().map(|found| (found.kind, found.reference.as_str(), found.detail.as_str())).collect();
         assert_eq!(told, [
-            (Difference::Different, "web/5", "total 10 here, 10.02 there"),
-            (Difference::Different, "web/500", "confirmed here, cancelled at the ERP"),
-            (Difference::Different, "web/1000", "1 lines here, 3 there"),
-            (Difference::Extra, "web/1001", "not known here"),
-            (Difference::Extra, "web/1002", "not known here; cancelled at the ERP"),
-            (Difference::Missing, "web/701", "confirmed here, and the ERP has none; there is no export that could be repeated"),
+            (FindingKind::Different, "web/5", "total 10 here, 10.02 there"),
+            (FindingKind::Different, "web/500", "confirmed here, cancelled at the ERP"),
+            (FindingKind::Different, "web/1000", "1 lines here, 3 there"),
+            (FindingKind::Extra, "web/1001", "not known here"),
+            (FindingKind::Extra, "web/1002", "not known here; cancelled at the ERP"),
+            (FindingKind::Missing, "web/701", "confirmed here, and the ERP has none; there is no export that could be repeated"),
         ]);
         assert_eq!((summary.compared, summary.missing, summary.extra, summary.different), (1001, 1, Some(2), 3));
         assert_eq!(findings[5].order_id.as_deref(), Some("ord_701"));

@@ -128,9 +128,9 @@ impl Document {
 
 /// A sale's documents, oldest first.
 #[derive(Default)]
-pub(super) struct Books(pub(super) Vec<Document>);
+pub(super) struct SaleDocuments(pub(super) Vec<Document>);
 
-impl Books {
+impl SaleDocuments {
     pub(super) fn counted(&self) -> impl Iterator<Item = &Document> {
         self.0.iter().filter(|document| document.counts())
     }
@@ -197,7 +197,11 @@ impl Session<'_> {
     }
 
     /// Sales users may read these documents, so this needs no accounting right.
-    pub(super) async fn read_books(&self, goal: &Goal<'_>, sale: &Sale) -> Result<Books, Failure> {
+    pub(super) async fn read_books(
+        &self,
+        goal: &Goal<'_>,
+        sale: &Sale,
+    ) -> Result<SaleDocuments, Failure> {
         let domain = json!([
             ["move_type", "in", ["out_invoice", "out_refund"]],
             "|",
@@ -208,7 +212,7 @@ impl Session<'_> {
         ]);
         let records = self.api.search(DOCUMENT, domain, FIELDS).await?;
         if records.is_empty() {
-            return Ok(Books::default());
+            return Ok(SaleDocuments::default());
         }
         let names = self.names_of(DOCUMENT, &ids(&records)).await?;
         let domain = json!([
@@ -243,7 +247,7 @@ impl Session<'_> {
         };
         let mut documents: Vec<Document> = records.iter().filter_map(document).collect();
         documents.sort_by_key(|document| document.id);
-        Ok(Books(documents))
+        Ok(SaleDocuments(documents))
     }
 
     /// The id of the sale for each line that these rows are linked to.

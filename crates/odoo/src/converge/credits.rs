@@ -31,7 +31,7 @@ pub(super) struct Missing<'a> {
     pub(super) links: Pieces,
 }
 
-pub(super) struct Plan<'a> {
+pub(super) struct CreditPlan<'a> {
     pub(super) notes: Vec<Missing<'a>>,
     pub(super) correction: Correction<'a>,
 }
@@ -53,7 +53,7 @@ pub(super) fn plan<'a>(
     sale: &'a Sale,
     positions: &'a [Position<'a>],
     problems: &mut Problems,
-) -> Plan<'a> {
+) -> CreditPlan<'a> {
     let unassigned = positions
         .iter()
         .map(|position| (position.sold.id, position.taken_off()))
@@ -91,7 +91,7 @@ pub(super) fn plan<'a>(
         correction = Correction::of(goal, sale, positions, &planner.reserved, problems);
         correction.offset(planner.surplus, goal.tolerance());
     }
-    Plan { notes, correction }
+    CreditPlan { notes, correction }
 }
 
 impl<'a> Planner<'a> {

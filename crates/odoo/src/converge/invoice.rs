@@ -10,7 +10,7 @@ use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::Goal;
-use super::books::{Books, DOCUMENT, Document, Kind, Status};
+use super::books::{DOCUMENT, Document, Kind, SaleDocuments, Status};
 use super::snapshot::{Sale, SaleLine};
 use crate::api::Reply;
 use crate::payment::memo;
@@ -190,7 +190,7 @@ impl Session<'_> {
 }
 
 /// What invoices less credit notes lack of the net sale, drafts included. Unknown without a total.
-fn shortfall(goal: &Goal<'_>, books: &Books) -> Option<Decimal> {
+fn shortfall(goal: &Goal<'_>, books: &SaleDocuments) -> Option<Decimal> {
     let booked: Decimal = books
         .counted()
         .map(|document| document.sign() * document.total)
@@ -210,7 +210,7 @@ fn is_of_wizard(document: &Document) -> bool {
 }
 
 /// Whether staff have reset, cancelled or reversed an invoice. The next one is then theirs to make and post.
-fn is_taken_over(books: &Books) -> bool {
+fn is_taken_over(books: &SaleDocuments) -> bool {
     books.0.iter().any(|document| {
         let reverses_goods =
             document.counts() && document.rows.iter().any(|row| !row.sale_lines.is_empty());
@@ -223,7 +223,7 @@ fn is_taken_over(books: &Books) -> bool {
 }
 
 /// Odoo offers the goods of a deleted refund again, but staff are to reverse its credit note instead.
-fn credits_deleted_refund(goal: &Goal<'_>, books: &Books) -> bool {
+fn credits_deleted_refund(goal: &Goal<'_>, books: &SaleDocuments) -> bool {
     let counts = |document: &&Document| match &document.kind {
         Kind::Refund(refund_id) => goal.ledger.refund(refund_id).is_none(),
         other => *other == Kind::Reversal,
@@ -266,7 +266,11 @@ fn lacks_invoice(goal: &Goal<'_>, sale: &Sale) -> bool {
 }
 
 /// The place of a draft of ours that posted invoices cover.
-fn next_credit_note(goal: &Goal<'_>, request: &BookkeepingRequest, books: &Books) -> Option<usize> {
+fn next_credit_note(
+    goal: &Goal<'_>,
+    request: &BookkeepingRequest,
+    books: &SaleDocuments,
+) -> Option<usize> {
     books
         .invoices()
         .find(|invoice| invoice.status == Status::Posted)?;

@@ -72,7 +72,7 @@ struct Payout<'a> {
     amount: Decimal,
 }
 
-struct Plan<'a> {
+struct PayoutPlan<'a> {
     payouts: Vec<Payout<'a>>,
     /// The parts of refunds for which no journal has anything left.
     uncovered: Vec<(&'a RefundEntry, Decimal)>,
@@ -400,7 +400,7 @@ fn missing<'a>(
     refunds: &'a [RefundEntry],
     refund_ids: &[String],
     payments: &'a [Payment],
-) -> Plan<'a> {
+) -> PayoutPlan<'a> {
     let is_ours = |refund: &RefundEntry| {
         refund.id.as_ref().is_some_and(|id| refund_ids.contains(id))
             && !payments
@@ -454,7 +454,7 @@ fn missing<'a>(
     }
     // The others have only used up their share of the payments.
     payouts.retain(|payout| is_ours(payout.refund));
-    Plan { payouts, uncovered }
+    PayoutPlan { payouts, uncovered }
 }
 
 #[cfg(test)]
@@ -489,7 +489,7 @@ mod tests {
                 refund: body(&json!({"orderId": "o", "amount": amount, "currency": "EUR"})),
                 split: body(&json!({"repaid": "0", "waived": waived})),
             });
-        let Plan { payouts, uncovered } = missing(&refunds, &["new".to_owned()], payments);
+        let PayoutPlan { payouts, uncovered } = missing(&refunds, &["new".to_owned()], payments);
         let payouts = payouts
             .iter()
             .map(|payout| format!("{} from {}", payout.amount, payout.against.journal));

@@ -16,7 +16,7 @@ use model::refund::RefundedLine;
 use rust_decimal::Decimal;
 
 use super::Goal;
-use super::books::{Books, Kind, Status};
+use super::books::{Kind, SaleDocuments, Status};
 use super::snapshot::{Origin, Sale, SaleLine, Stock};
 use crate::Session;
 use crate::bundle::{Role, Roles};
@@ -35,7 +35,7 @@ pub(super) struct Position<'a> {
     pub(super) is_struck: bool,
     pub(super) ordered: Decimal,
     goal: &'a Goal<'a>,
-    books: &'a Books,
+    books: &'a SaleDocuments,
 }
 
 impl Position<'_> {

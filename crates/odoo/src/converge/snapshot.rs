@@ -6,7 +6,7 @@ use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::books::Books;
+use super::books::SaleDocuments;
 use super::{Goal, Warning};
 use crate::catalogue::Product;
 use crate::delivery::PICKING;
@@ -60,7 +60,7 @@ pub(super) struct Sale {
     pub(super) lines: Vec<SaleLine>,
     /// Its transfers, without returns.
     pub(super) deliveries: Vec<Delivery>,
-    pub(super) books: Books,
+    pub(super) books: SaleDocuments,
 }
 
 impl Sale {
@@ -272,7 +272,7 @@ impl Session<'_> {
             record,
             lines,
             deliveries: self.read_deliveries(id).await?,
-            books: Books::default(),
+            books: SaleDocuments::default(),
         })
     }
 
