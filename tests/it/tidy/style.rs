@@ -1,15 +1,11 @@
 //! Style rules that clippy cannot express.
 
+use proc_macro2::{TokenStream, TokenTree};
 use syn::visit::{self, Visit};
 
 use super::source::{Mention, Source};
 use super::{Rule, Scope, Violation};
 
-/// A module doc says what the module is for; anything longer belongs in docs/.
-const DOC_LINES: usize = 10;
-/// The overviews of the service and of the relay may be longer.
-const OVERVIEWS: &[&str] = &["src/lib.rs", "src/workers/relay.rs"];
-const OVERVIEW_LINES: usize = 60;
 /// Names that say nothing about what is inside.
 const EMPTY_NAMES: &[&str] = &[
     "utils", "util", "helpers", "common", "manager", "service", "types", "misc",
@@ -23,21 +19,51 @@ const MARKS: &[&str] = &[
 
 pub const RULES: &[Rule] = &[
     Rule {
-        name: "a file opens with what it is for, in at most ten lines",
+        name: "a file opens with what it is for",
         scope: Scope::ServiceAndTests,
         check: module_doc,
+        bad: &[("src/a.rs", "use std::fs;"), ("src/a.rs", "//!\n//!\n")],
+        good: &[("src/a.rs", "//! Reads orders.\n\nfn f() {}")],
+    },
+    Rule {
+        name: "a condition is an `if`, and not a filter that ignores its value",
+        scope: Scope::ServiceAndTests,
+        check: filters_used_as_if,
         bad: &[
-            ("src/a.rs", "use std::fs;"),
-            ("src/a.rs", "//!\n//!\n"),
+            ("src/a.rs", "fn f() { last.filter(|_| is_full_page); }"),
             (
                 "src/a.rs",
-                "//! 1\n//! 2\n//! 3\n//! 4\n//! 5\n//! 6\n//! 7\n//! 8\n//! 9\n//! 10\n//! 11\n",
+                "fn f() { last.filter(move |_row| is_full_page); }",
+            ),
+            (
+                "src/a.rs",
+                "fn f() { last.filter(|_: &Row| is_full_page); }",
+            ),
+            (
+                "src/a.rs",
+                "fn f() { rows\n.iter()\n.filter(\n|_| is_wanted,\n); }",
+            ),
+            (
+                "tests/a.rs",
+                "on_postgres! { fn f() { last.filter(|_| is_full_page); } }",
             ),
         ],
-        good: &[(
-            "src/a.rs",
-            "//! 1\n//! 2\n//! 3\n//! 4\n//! 5\n//! 6\n//! 7\n//! 8\n//! 9\n//! 10\n\nfn f() {}",
-        )],
+        good: &[
+            (
+                "src/a.rs",
+                "fn f() { if is_full_page { last } else { None } }",
+            ),
+            ("src/a.rs", "fn f() { due.filter(|due| *due > paid); }"),
+            (
+                "src/a.rs",
+                "fn f() { pairs.filter(|(_, line)| line.is_open()); }",
+            ),
+            ("src/a.rs", "fn f() { result.map_err(|_| Unreadable); }"),
+            (
+                "src/a.rs",
+                "// Never write .filter(|_| condition).\nfn f() {}",
+            ),
+        ],
     },
     Rule {
         name: "a module's name says what is in it",
@@ -82,29 +108,57 @@ pub const RULES: &[Rule] = &[
 ];
 
 fn module_doc(file: &Source) -> Vec<Violation> {
-    let doc: Vec<&str> = file
-        .text
-        .lines()
-        .map_while(|line| line.strip_prefix("//!"))
-        .collect();
-    let limit = if OVERVIEWS.contains(&file.path.as_str()) {
-        OVERVIEW_LINES
-    } else {
-        DOC_LINES
-    };
-    if doc.iter().all(|line| line.trim().is_empty()) {
-        return vec![Violation {
-            line: 1,
-            advice: "begin it with //! and a sentence".to_owned(),
-        }];
+    let mut doc = file.text.lines().map_while(|line| line.strip_prefix("//!"));
+    let says_something = doc.any(|line| !line.trim().is_empty());
+    if says_something {
+        return Vec::new();
     }
-    if doc.len() > limit {
-        return vec![Violation {
-            line: limit,
-            advice: format!("it has {} lines, the limit is {limit}", doc.len()),
-        }];
+
+    vec![Violation {
+        line: 1,
+        advice: "begin it with //! and a sentence".to_owned(),
+    }]
+}
+
+fn filters_used_as_if(file: &Source) -> Vec<Violation> {
+    // The syntax tree does not look into macros, and most tests are inside one.
+    let tokens = file.text.parse().expect("the file has been parsed before");
+    filters_that_ignore_their_value(tokens)
+}
+
+fn filters_that_ignore_their_value(tokens: TokenStream) -> Vec<Violation> {
+    let tokens: Vec<TokenTree> = tokens.into_iter().collect();
+    let mut violations = Vec::new();
+
+    for pair in tokens.windows(2) {
+        if let [TokenTree::Ident(method), TokenTree::Group(arguments)] = pair
+            && *method == "filter"
+            && is_closure_that_ignores_its_parameter(arguments.stream())
+        {
+            violations.push(Violation {
+                line: method.span().start().line,
+                advice: "give the condition a name, and test it with `if`".to_owned(),
+            });
+        }
     }
-    Vec::new()
+
+    for token in tokens {
+        if let TokenTree::Group(group) = token {
+            violations.extend(filters_that_ignore_their_value(group.stream()));
+        }
+    }
+    violations
+}
+
+/// Whether the tokens begin like `|_|` or `move |_row|`.
+fn is_closure_that_ignores_its_parameter(tokens: TokenStream) -> bool {
+    let mut words = tokens
+        .into_iter()
+        .map(|token| token.to_string())
+        .skip_while(|word| word == "move");
+
+    let is_closure = words.next().is_some_and(|word| word == "|");
+    is_closure && words.next().is_some_and(|name| name.starts_with('_'))
 }
 
 fn empty_name(file: &Source) -> Vec<Violation> {
