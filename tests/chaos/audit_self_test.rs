@@ -3,18 +3,25 @@
 
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
 
 use crate::audit::audit;
 use crate::environment::{CHANNEL, Environment};
 use crate::erp::Promise;
-use crate::progress::Progress;
-use crate::scenarios::BASELINE;
+use crate::http;
+use crate::progress::{Progress, poll_until};
+use crate::run::{Outcome, faults_that_never_happened};
+use crate::scenarios::{BASELINE, SCENARIOS};
 use crate::shop::Shop;
 use crate::shop::intent::Intent;
 use crate::shop::journal::Journal;
 
 /// Enough for one order of each kind.
 const FAMILIES: usize = 12;
+/// How long the inbox may take for one event, on a busy machine.
+const INBOX_LIMIT: Duration = Duration::from_secs(90);
 
 /// A corruption, its undo, and the finding that it must cause.
 struct Corruption {
@@ -92,6 +99,37 @@ const AFTER_THE_SALE: &[Corruption] = &[
     },
 ];
 
+const OPEN_ISSUE: &str = "an edited order has an open issue";
+
+/// These need the issue that the late copy of a cancellation raises, and turn it into another one.
+const OTHER_ISSUES: &[Corruption] = &[
+    // Another code.
+    Corruption {
+        statement: "UPDATE issues SET code = 'unknown_status' WHERE code = 'stale_snapshot'",
+        undo: "UPDATE issues SET code = 'stale_snapshot' WHERE code = 'unknown_status'",
+        said: OPEN_ISSUE,
+    },
+    // The newest snapshot lacks a refund.
+    Corruption {
+        statement: "UPDATE issues SET params = replace(params, 'a cancellation', 'a refund')",
+        undo: "UPDATE issues SET params = replace(params, 'a refund', 'a cancellation')",
+        said: OPEN_ISSUE,
+    },
+    // The shop has sent no cancellation with the issue's date.
+    Corruption {
+        statement: "UPDATE issues SET subject = '19' || substr(subject, 3)",
+        undo: "UPDATE issues SET subject = '20' || substr(subject, 3)",
+        said: OPEN_ISSUE,
+    },
+    // The cancellation has arrived only once.
+    Corruption {
+        statement: "UPDATE inbox_events SET external_order_id = 'another' \
+            WHERE event_id = (SELECT max(event_id) FROM inbox_events WHERE source = 'webhook')",
+        undo: "UPDATE inbox_events SET external_order_id = '1' WHERE external_order_id = 'another'",
+        said: OPEN_ISSUE,
+    },
+];
+
 /// Panics if the audit reports a good run, or misses a corruption.
 pub fn audit_detects_corruption(seed: u64) {
     let mut env = Environment::set(&BASELINE, &BASELINE.topologies[0], seed, Promise::Resend);
@@ -130,12 +168,30 @@ pub fn audit_detects_corruption(seed: u64) {
     assert_eq!(said(&mut env), "", "every corruption was undone");
     audit_detects_lost_or_duplicate_shipment(&mut env, &shop);
     audit_detects_wrong_refunds_and_edits(&mut env, &shop);
+    audit_allows_only_the_issue_of_a_late_cancellation(&mut env, &shop);
     shop.journal.intend(&Intent::smallest("never sent"));
     let found = audit(&mut env, &shop);
     assert!(
         found.lost == 1 && found.wrong == ["never sent: no response"],
         "{found:?}"
     );
+}
+
+/// Panics if `commit-lost` could pass although the workers have absorbed every lost COMMIT.
+pub fn absorbed_commits_are_detected() {
+    let scenario = SCENARIOS
+        .iter()
+        .find(|scenario| scenario.name == "commit-lost")
+        .expect("the scenario exists");
+
+    let mut outcome = Outcome::default();
+    assert_eq!(
+        faults_that_never_happened(scenario, &outcome),
+        ["no API client has lost a COMMIT"]
+    );
+
+    outcome.counts.unavailable = 1;
+    assert!(faults_that_never_happened(scenario, &outcome).is_empty());
 }
 
 fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) {
@@ -206,4 +262,28 @@ fn audit_detects_wrong_refunds_and_edits(env: &mut Environment, shop: &Shop) {
         let found = audit(env, shop);
         assert_eq!((found.lost, found.duplicates), wanted, "{found:?}");
     }
+}
+
+/// Needs the edited order 1, whose last two steps were a cancellation and a reopening.
+fn audit_allows_only_the_issue_of_a_late_cancellation(env: &mut Environment, shop: &Shop) {
+    let database = env.database();
+    let events = database.rows(r#"SELECT body FROM inbox_events WHERE body LIKE '%"cancelled"%'"#);
+    let body = events[0]["body"].as_str().expect("a body is text");
+    let cancellation: Value = serde_json::from_str(body).expect("the shop sends JSON");
+
+    // A copy of the cancellation arrives after the reopening.
+    let request = env.editing_shop.webhook("late-copy", &cancellation);
+    let response = http::exchange(env.front.address(), &request, INBOX_LIMIT);
+    assert_eq!(response.map(|response| response.status()), Some(200));
+    let is_raised =
+        || database.count("issues WHERE code = 'stale_snapshot' AND state = 'open'") == 1;
+    assert!(
+        poll_until(INBOX_LIMIT, is_raised),
+        "the copy raises an issue"
+    );
+
+    let found = audit(env, shop);
+    assert!(found.wrong.is_empty(), "{found:?}");
+
+    audit_detects_each(OTHER_ISSUES, env, shop);
 }

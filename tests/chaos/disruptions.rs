@@ -19,6 +19,9 @@ const LONGEST: Duration = Duration::from_secs(3);
 /// The timeout for something that is certain to happen.
 const LIMIT: Duration = Duration::from_secs(20);
 
+/// How soon the proxy is told to break another COMMIT.
+const ARMING_INTERVAL: Duration = Duration::from_millis(5);
+
 /// In seconds.
 const HOUR: i64 = 3600;
 
@@ -37,7 +40,7 @@ pub enum Disruption {
     KillErp,
     /// Some of the connections to PostgreSQL, any six, are ended by the server.
     EndConnections,
-    /// The next COMMIT, or its response, is lost.
+    /// COMMITs, or their responses, are lost until one of them was an API client's.
     BreakCommit,
     /// PostgreSQL is stopped in immediate mode and restarted.
     RestartPostgres,
@@ -210,13 +213,27 @@ fn break_commit(env: &Environment, progress: &Progress, rng: &mut Rng) -> Instan
         .database_proxy
         .as_ref()
         .expect("PostgreSQL is behind a proxy");
-    wire.set(if rng.bool() {
+    let mode = if rng.bool() {
         Mode::BreakAfterCommit
     } else {
         Mode::BreakBeforeCommit
-    });
-    // The lost COMMIT may be the relay's instead of the shop's.
-    wait_for_failures(progress, 1);
+    };
+
+    // The proxy breaks only the next COMMIT, which is often the relay's or the inbox's. So the
+    // proxy is armed again and again, until an API client has got a 5xx too.
+    let before = progress.counts().unavailable;
+    let deadline = Instant::now() + LONGEST;
+    while Instant::now() < deadline {
+        wire.set(mode);
+        let is_finished = progress.wait(ARMING_INTERVAL, |counts| {
+            counts.unavailable > before || counts.over
+        });
+        if is_finished {
+            break;
+        }
+    }
+
+    wire.set(Mode::Forward);
     Instant::now()
 }
 

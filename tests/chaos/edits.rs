@@ -17,6 +17,8 @@ use crate::shop::TIMEOUT;
 
 /// The shop's tenant.
 pub const TENANT: &str = "edits";
+/// How the shop writes a date, which is in UTC.
+pub const DATE_FORMAT: &str = "%Y-%m-%dT%H:%M:%S";
 /// After this time a step without an effect counts as lost.
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -119,7 +121,8 @@ impl EditingShop {
         let mut order = ShopOrder::new(id);
         for step in SEQUENCES[id % SEQUENCES.len()] {
             order.apply(step);
-            let request = self.webhook(&order);
+            let key = format!("edit-{}-{}", order.id, order.steps);
+            let request = self.webhook(&key, &order.snapshot());
             let is_acknowledged = || {
                 http::exchange(front, &request, TIMEOUT)
                     .is_some_and(|response| response.status() == 200)
@@ -156,17 +159,16 @@ impl EditingShop {
         serde_json::from_str(&responses.find(|response| response.status() == 200)?.body()).ok()
     }
 
-    fn webhook(&self, order: &ShopOrder) -> Vec<u8> {
-        let body = order.snapshot();
-        let signed = Capture::signed("order.updated", &body);
+    /// The signed request that tells the service of a snapshot.
+    pub fn webhook(&self, key: &str, body: &Value) -> Vec<u8> {
+        let signed = Capture::signed("order.updated", body);
         let mut headers: Vec<(&str, &str)> = signed
             .headers
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
             .collect();
         // The service ignores the key of a webhook. The proxy chooses its faults by it.
-        let key = format!("edit-{}-{}", order.id, order.steps);
-        headers.push(("Idempotency-Key", &key));
+        headers.push(("Idempotency-Key", key));
         http::request("POST", &self.webhook_path, &headers, &body.to_string())
     }
 }
@@ -227,7 +229,7 @@ impl ShopOrder {
     fn snapshot(&self) -> Value {
         let date = |seconds| {
             (self.created_at + TimeDelta::seconds(seconds))
-                .format("%Y-%m-%dT%H:%M:%S")
+                .format(DATE_FORMAT)
                 .to_string()
         };
         let refund = self

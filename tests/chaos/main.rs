@@ -104,6 +104,7 @@ fn main() -> ExitCode {
     println!("seed {seed}");
     if arguments.only.is_none() {
         audit_self_test::audit_detects_corruption(seed);
+        audit_self_test::absorbed_commits_are_detected();
         println!("the audit detects corruption");
     }
     let mut report = Report::default();

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::audit::{self, Findings};
-use crate::disruptions::disrupt;
+use crate::disruptions::{Disruption, disrupt};
 use crate::environment::Environment;
 use crate::erp::Promise;
 use crate::progress::{Counts, Progress, pause, poll_until};
@@ -23,6 +23,9 @@ use crate::shop::{End, Shop};
 
 /// A run that makes no progress for this long has hung.
 const LIMIT: Duration = Duration::from_mins(3);
+
+/// How many orders are being edited at a time.
+const EDITORS: usize = 3;
 
 /// How large a run is.
 #[derive(Clone, Copy)]
@@ -125,7 +128,8 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
         outcome.recovery = outcome.recovery.max(outcome.findings.caught_up);
     }
     outcome.journal = fs::read(shop.journal.path()).expect("the journal can be read");
-    the_fault_was_real(scenario, &env, &mut outcome.findings);
+    let missing_faults = faults_that_never_happened(scenario, &outcome);
+    outcome.findings.wrong.extend(missing_faults);
     if !outcome.findings.wrong.is_empty() {
         let kept = keep(scenario, seed, &env, &shop, &outcome.findings);
         outcome.findings.wrong.push(format!(
@@ -164,7 +168,7 @@ fn trade(
         }
     };
     let violations = thread::scope(|scope| {
-        let editors: Vec<_> = (0..scenario.editors).map(|_| scope.spawn(edit)).collect();
+        let editors: Vec<_> = (0..EDITORS).map(|_| scope.spawn(edit)).collect();
         scope.spawn(|| shop.trade(front, families, workers, pays));
         for number in 1..=disruptions {
             let due = (families * number / (disruptions + 1)) as u64;
@@ -215,18 +219,29 @@ fn assert_recovered(env: &Environment, shop: &Shop, number: usize) {
     }
 }
 
-/// A fault that never happened proves nothing.
-fn the_fault_was_real(scenario: &Scenario, env: &Environment, findings: &mut Findings) {
-    for (client_faults, wire, whose) in [
-        (scenario.client_faults, &env.front, "shop"),
-        (scenario.erp_faults, &env.erp_proxy, "ERP"),
+/// Describes the faults of a scenario that its run did not meet. Such a run proves nothing.
+pub fn faults_that_never_happened(scenario: &Scenario, outcome: &Outcome) -> Vec<String> {
+    let mut missing = Vec::new();
+
+    let [at_shop, at_erp] = outcome.broken;
+    for (planned, injected, whose) in [
+        (scenario.client_faults, at_shop, "shop"),
+        (scenario.erp_faults, at_erp, "ERP"),
     ] {
-        if !client_faults.is_empty() && wire.faults() == 0 {
-            findings.wrong.push(format!(
+        if !planned.is_empty() && injected == 0 {
+            missing.push(format!(
                 "no network fault was injected on the side of the {whose}"
             ));
         }
     }
+
+    // An API client whose COMMIT is lost gets a 5xx.
+    let loses_commits = scenario.disruptions.contains(&Disruption::BreakCommit);
+    if loses_commits && outcome.counts.unavailable == 0 {
+        missing.push("no API client has lost a COMMIT".to_owned());
+    }
+
+    missing
 }
 
 /// Keeps what is needed to understand a failure.

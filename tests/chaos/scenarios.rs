@@ -28,8 +28,6 @@ pub struct Scenario {
     pub max_disruptions: usize,
     /// The load on the service.
     pub workload: Workload,
-    /// How many orders a second shop edits at a time, beside [`Workload::Orders`].
-    pub editors: usize,
     /// Whether it is part of `--short`.
     pub short: bool,
 }
@@ -160,7 +158,6 @@ pub const BASELINE: Scenario = Scenario {
     disruptions: &[],
     max_disruptions: 6,
     workload: Workload::Orders(12),
-    editors: 3,
     short: false,
 };
 
@@ -295,8 +292,6 @@ pub const SCENARIOS: &[Scenario] = &[
         &[Disruption::EndConnections],
     ),
     Scenario {
-        // Each disruption breaks one COMMIT, and with edits that is rarely an API client's.
-        editors: 0,
         short: true,
         ..disruptions(
             "commit-lost",
@@ -313,8 +308,6 @@ pub const SCENARIOS: &[Scenario] = &[
     ),
     Scenario {
         max_disruptions: 1,
-        // Edits would outlast this run. They meet a failover in `primary-frozen`.
-        editors: 0,
         short: true,
         ..disruptions(
             "standby-promoted",

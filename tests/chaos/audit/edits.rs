@@ -1,9 +1,11 @@
 //! Audits the orders of the [`EditingShop`](crate::edits::EditingShop).
 
+use chrono::{DateTime, NaiveDateTime};
 use serde_json::{Value, json};
+use support::database::Database;
 
 use super::{Findings, REPLAY_LIMIT, by, text};
-use crate::edits::TENANT;
+use crate::edits::{DATE_FORMAT, TENANT};
 use crate::environment::Environment;
 use crate::progress::poll_until;
 
@@ -42,15 +44,59 @@ pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
     for (name, found) in messages {
         findings.expect_count(&format!("edited order {name} messages"), found.len(), 0);
     }
-    // A delayed copy of a cancellation can arrive after the reopening. This shop has no API to ask, so
-    // the inbox rightly raises `stale_snapshot`. The counts above show that the copy had no effect.
+
     let issues = database.rows(&format!(
-        "SELECT external_order_id, code, params FROM issues \
-         WHERE tenant_id = '{TENANT}' AND state = 'open' AND code <> 'stale_snapshot'"
+        "SELECT external_order_id, code, subject, params FROM issues \
+         WHERE tenant_id = '{TENANT}' AND state = 'open'"
     ));
     for issue in issues {
-        findings.wrong(format!("an edited order has an open issue: {issue}"));
+        if !is_about_late_copy_of_cancellation(&database, &issue) {
+            findings.wrong(format!("an edited order has an open issue: {issue}"));
+        }
     }
+}
+
+/// Whether this is the one issue that an edited order may have.
+///
+/// The shop cancels an order, gets no response in time, and sends the webhook again. It then reopens
+/// the order. The delayed copy of the cancellation can arrive after that. This shop has no API that
+/// the inbox could ask, so the inbox rightly leaves the order as it is, and raises `stale_snapshot`.
+fn is_about_late_copy_of_cancellation(database: &Database, issue: &Value) -> bool {
+    if issue["code"] != "stale_snapshot" {
+        return false;
+    }
+
+    // The same code also reports a payment or a refund that the newest snapshot lacks.
+    let params: Value = serde_json::from_str(text(issue, "params")).expect("they are JSON");
+    if params != json!({"value": "a cancellation"}) {
+        return false;
+    }
+
+    // The subject is the date of the stale snapshot.
+    let Ok(date) = DateTime::parse_from_rfc3339(text(issue, "subject")) else {
+        return false;
+    };
+
+    // The shop waits until its cancellation has taken effect. So only a further copy can be late.
+    let order = text(issue, "external_order_id");
+    copies_of_cancellation(database, order, date.naive_utc()) > 1
+}
+
+/// How often the service has received the webhook that cancels this order at this date.
+fn copies_of_cancellation(database: &Database, order: &str, date: NaiveDateTime) -> usize {
+    let date = date.format(DATE_FORMAT).to_string();
+    let events = database.rows(&format!(
+        "SELECT body FROM inbox_events \
+         WHERE tenant_id = '{TENANT}' AND external_order_id = '{order}' AND source = 'webhook'"
+    ));
+
+    events
+        .iter()
+        .map(|event| serde_json::from_str::<Value>(text(event, "body")).expect("it is JSON"))
+        .filter(|snapshot| {
+            snapshot["status"] == "cancelled" && snapshot["date_modified_gmt"] == date
+        })
+        .count()
 }
 
 fn check_balance(env: &Environment, id: usize, findings: &mut Findings) {
