@@ -5,7 +5,7 @@
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk simulate bench bench-growth bench-stock dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate bench bench-growth bench-stock dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -73,6 +73,11 @@ test-odoo: ## run the end-to-end tests against Odoo 19 (set up in target/; needs
 	@sh tests/tools/need-postgres.sh
 	@[ -n "$(ODOO_ADDRESS)" ] || sh tests/tools/need-odoo.sh $(PACKAGE)
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- odoo::
+
+test-odoo-short: ## book an invoice, a credit note and a payout in Odoo 19, with lost responses (set up like test-odoo)
+	@sh tests/tools/need-postgres.sh
+	@[ -n "$(ODOO_ADDRESS)" ] || sh tests/tools/need-odoo.sh $(PACKAGE)
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- odoo::invoicing::lost_responses::
 
 test-shop: ## run the end-to-end tests from Vendure to Tryton (needs Node.js 20, Python 3.11)
 	@sh tests/tools/need-postgres.sh

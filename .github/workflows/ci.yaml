@@ -24,5 +24,5 @@ jobs:
         with:
           node-version: 20
       - uses: Swatinem/rust-cache@v2
-      - run: apt-get update && apt-get install --yes --no-install-recommends python3-venv
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
       - run: .ci/run

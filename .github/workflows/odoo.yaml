@@ -1,4 +1,5 @@
-# The tests against a real Odoo are too slow for every push, and Debian's package of it changes.
+# All tests against a real Odoo. They are too slow for every push, so .ci/run has only a short run.
+# Debian's package of Odoo changes, so they run weekly.
 name: Odoo
 
 on:

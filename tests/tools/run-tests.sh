@@ -47,6 +47,11 @@ case " $* " in
 *) dashes=-- ;;
 esac
 total=$($cargo test --locked --quiet "$@" ${dashes:+"$dashes"} --list 2>/dev/null | grep -c ': test$' || true)
+# Otherwise a renamed module would turn its make target into one that passes without testing anything.
+if [ "$total" = 0 ]; then
+    echo "no test matches: $*" >&2
+    exit 1
+fi
 
 number=0
 # The pipe after `run_beside` carries nothing. Unlike `&`, it lets Ctrl-C stop both sides.

@@ -9,6 +9,7 @@ use crate::odoo::server::Odoo;
 use support::world::{World, on_postgres};
 
 mod fixture;
+mod lost_responses;
 mod mixed;
 
 use fixture::{Firm, ON_DELIVERY, ON_ORDER, order};
