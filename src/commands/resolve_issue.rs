@@ -7,7 +7,7 @@ use crate::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, IssueResolution, State, of_erp};
+use crate::issues::{self, IssueResolution, IssueState, of_erp};
 use crate::json::Json;
 use crate::order::{Update, decision, ledger};
 use crate::problem::{Code, Problem};
@@ -159,7 +159,9 @@ fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandErr
     let tenant_id = &tx.request.tenant_id;
     let stored = issues::of_order(tx.db, &OrderKey::of_issues(tenant_id, order))?;
     let ledger = ledger::load(tx.db, tenant_id, order)?;
-    let mut closed = stored.iter().filter(|(_, state)| *state == State::Closed);
+    let mut closed = stored
+        .iter()
+        .filter(|(_, state)| *state == IssueState::Closed);
     if let Some(event) = closed.find_map(|(issue, _)| decision::chosen_by_closing(issue, &ledger)) {
         let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
         update.save(tx.db, tx.now)?;

@@ -2,7 +2,7 @@
 //! closing the issue; the others must end by themselves.
 
 use model::ledger::{Difference, DifferenceKind, LedgerEvent, Stop};
-use order_service::issues::{Issue, IssueCode, State};
+use order_service::issues::{Issue, IssueCode, IssueState};
 use order_service::order::differences::{self, Advice};
 use order_service::order::ledger::count_booked_by_hand;
 
@@ -189,7 +189,7 @@ fn enter_by_hand(world: &mut World, issue: &Issue) {
         .0
         .iter_mut()
         .filter(|(other, _)| other == issue)
-        .for_each(|(_, state)| *state = State::Closed);
+        .for_each(|(_, state)| *state = IssueState::Closed);
     count_booked_by_hand(&mut service.ledger, std::slice::from_ref(issue));
     service.review();
     let Some(sale) = &mut world.sale else { return };

@@ -14,7 +14,7 @@ use model::ledger::{
 };
 use model::time::Timestamp;
 use order_service::id::OrderId;
-use order_service::issues::{Issue, IssueCode, IssueList, State};
+use order_service::issues::{Issue, IssueCode, IssueList, IssueState};
 use order_service::order::bookkeeping::{self, RecordingTimes};
 use order_service::order::decision::{self, OrderDecision};
 use order_service::order::differences;
@@ -261,7 +261,7 @@ impl Service {
         self.issues.0.retain(|(issue, state)| {
             !issue.code.is_of_inbox()
                 || is_raised(issue)
-                || (*state == State::Closed && issue.code.is_permanent())
+                || (*state == IssueState::Closed && issue.code.is_permanent())
         });
         for action in raised {
             if let InboxAction::Raise(issue) = action {
@@ -457,7 +457,7 @@ impl Service {
         self.issues
             .0
             .iter()
-            .filter(|(_, state)| *state == State::Open)
+            .filter(|(_, state)| *state == IssueState::Open)
             .map(|(issue, _)| issue)
             .collect()
     }

@@ -18,7 +18,7 @@ use model::ledger::{Ledger, OrderState};
 use crate::connectors::Capabilities;
 use crate::db::Timestamp;
 use crate::id::OrderId;
-use crate::issues::{Issue, IssueCode, State};
+use crate::issues::{Issue, IssueCode, IssueState};
 use crate::problem::Code;
 
 mod changes;
@@ -52,7 +52,7 @@ pub struct InboxFacts {
     /// Our order, if it was imported.
     pub ours: Option<OurOrder>,
     /// The order's issues, including closed ones.
-    pub issues: Vec<(Issue, State)>,
+    pub issues: Vec<(Issue, IssueState)>,
     /// When the database was restored from a backup, if that was recently.
     pub restored_at: Option<Timestamp>,
     /// The database's time.
@@ -377,7 +377,7 @@ impl<'a> InboxPlanner<'a> {
     }
 
     /// Leaves the matching stored issues as they are, by raising them again.
-    fn keep_issues_where(&mut self, is_kept: impl Fn(&Issue, State) -> bool) {
+    fn keep_issues_where(&mut self, is_kept: impl Fn(&Issue, IssueState) -> bool) {
         for (issue, state) in &self.facts.issues {
             if is_kept(issue, *state) {
                 self.raise(issue.clone());
@@ -391,7 +391,10 @@ impl<'a> InboxPlanner<'a> {
     }
 
     /// The stored issues with this code, open or closed.
-    fn stored_issues(&self, code: IssueCode) -> impl Iterator<Item = &'a (Issue, State)> + use<'a> {
+    fn stored_issues(
+        &self,
+        code: IssueCode,
+    ) -> impl Iterator<Item = &'a (Issue, IssueState)> + use<'a> {
         self.facts
             .issues
             .iter()
@@ -406,13 +409,13 @@ impl<'a> InboxPlanner<'a> {
     /// Whether an operator has closed an issue with this code.
     fn has_closed_issue(&self, code: IssueCode) -> bool {
         self.stored_issues(code)
-            .any(|(_, state)| *state == State::Closed)
+            .any(|(_, state)| *state == IssueState::Closed)
     }
 
     /// The first stored issue with this code that is still open.
     fn open_issue(&self, code: IssueCode) -> Option<&'a Issue> {
         self.stored_issues(code)
-            .find(|(_, state)| *state == State::Open)
+            .find(|(_, state)| *state == IssueState::Open)
             .map(|(issue, _)| issue)
     }
 }

@@ -30,7 +30,7 @@ use crate::db::{self, Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
-use crate::issues::{self, Issue, IssueCode, State};
+use crate::issues::{self, Issue, IssueCode, IssueState};
 use crate::order::ledger;
 use crate::problem::{Code, Problem};
 use crate::store::api_key::{Principal, internal};
@@ -664,13 +664,13 @@ fn is_about_the_command(problem: &Problem) -> bool {
 
 /// For how long an order's snapshot is kept from now on. `None` means that it does not expire.
 fn snapshot_lifetime(
-    issues: &[(Issue, State)],
+    issues: &[(Issue, IssueState)],
     holds_stock: bool,
     response_ttl: Duration,
     key_retention: Duration,
 ) -> Option<Duration> {
     // An open issue is checked again later, which takes the snapshot.
-    if issues.iter().any(|(_, state)| *state == State::Open) {
+    if issues.iter().any(|(_, state)| *state == IssueState::Open) {
         return None;
     }
 
@@ -692,7 +692,7 @@ fn snapshot_lifetime(
 
 /// Whether to poll the shop at once after an event. A poll fetches every order that has an issue
 /// which waits for the shop. `stored` are the order's issues after the event.
-fn should_poll_now(facts: &InboxFacts, stored: &[(Issue, State)]) -> bool {
+fn should_poll_now(facts: &InboxFacts, stored: &[(Issue, IssueState)]) -> bool {
     if !facts.shop.has_api {
         return false;
     }
@@ -711,10 +711,10 @@ fn should_poll_now(facts: &InboxFacts, stored: &[(Issue, State)]) -> bool {
 }
 
 /// Whether an order has an open issue that a response of the shop's API can end.
-fn awaits_shop(issues: &[(Issue, State)]) -> bool {
+fn awaits_shop(issues: &[(Issue, IssueState)]) -> bool {
     issues
         .iter()
-        .any(|(issue, state)| *state == State::Open && issue.code.awaits_shop())
+        .any(|(issue, state)| *state == IssueState::Open && issue.code.awaits_shop())
 }
 
 /// Whether the service sends shipments and cancellations to this shop.
@@ -815,7 +815,7 @@ fn lock_for_review(
 }
 
 /// Whether a plan raises more or fewer issues with this code than are stored.
-fn has_other_count(code: IssueCode, stored: &[(Issue, State)], raised: &[Issue]) -> bool {
+fn has_other_count(code: IssueCode, stored: &[(Issue, IssueState)], raised: &[Issue]) -> bool {
     let before = stored.iter().filter(|(issue, _)| issue.code == code);
     let after = raised.iter().filter(|issue| issue.code == code);
     before.count() != after.count()

@@ -7,7 +7,7 @@ use rust_decimal::Decimal;
 
 use crate::connectors;
 use crate::db::{Db, DbError};
-use crate::issues::{self, Issue, IssueCode, State};
+use crate::issues::{self, Issue, IssueCode, IssueState};
 use crate::order::ledger;
 use crate::store::order;
 use crate::store::shop::{self, OrderKey, Shop, events, snapshots};
@@ -104,7 +104,7 @@ fn lines_in_doubt(
 
     let open_issues: Vec<Issue> = issues::of_order(db, key)?
         .into_iter()
-        .filter(|(_, state)| *state == State::Open)
+        .filter(|(_, state)| *state == IssueState::Open)
         .map(|(issue, _)| issue)
         .collect();
 

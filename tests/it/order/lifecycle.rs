@@ -178,20 +178,25 @@ fn a_cancelled_sale_is_not_followed_while_the_customer_has_a_removed_line() {
 
 #[test]
 fn another_issue_hides_only_the_differences_that_it_can_explain() {
-    use order_service::issues::{Issue, IssueCode as C, IssueList, State};
+    use order_service::issues::{Issue, IssueCode as C, IssueList, IssueState};
     let ledger = Ledger::from_stored(StoredLedger {
         state: OrderState::Confirmed,
         ..StoredLedger::new(order(2))
     });
     for (other, state, kinds, is_raised) in [
-        (C::RefundNotSent, State::Open, "net_sale", false),
-        (C::RefundNotSent, State::Closed, "net_sale", true),
-        (C::RefundNotSent, State::Open, "not_stopped", true),
-        (C::PaymentNotSent, State::Open, "shortfall", true),
-        (C::ChangeRejected, State::Open, "shortfall", true),
+        (C::RefundNotSent, IssueState::Open, "net_sale", false),
+        (C::RefundNotSent, IssueState::Closed, "net_sale", true),
+        (C::RefundNotSent, IssueState::Open, "not_stopped", true),
+        (C::PaymentNotSent, IssueState::Open, "shortfall", true),
+        (C::ChangeRejected, IssueState::Open, "shortfall", true),
         // As version 0.2 has closed it.
-        (C::ShortDelivery, State::Closed, "shortfall", false),
-        (C::ShortDelivery, State::Closed, "shortfall net_sale", true),
+        (C::ShortDelivery, IssueState::Closed, "shortfall", false),
+        (
+            C::ShortDelivery,
+            IssueState::Closed,
+            "shortfall net_sale",
+            true,
+        ),
     ] {
         let found: Vec<_> = kinds
             .split(' ')

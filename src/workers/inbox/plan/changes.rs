@@ -11,7 +11,7 @@ use model::order::{Address, Order};
 
 use super::{InboxCommand, InboxPlanner, OurOrder};
 use crate::body::Body;
-use crate::issues::{Issue, IssueCode, State};
+use crate::issues::{Issue, IssueCode, IssueState};
 
 pub(super) const CHANGE_ISSUES: &[IssueCode] =
     &[IssueCode::OrderChanged, IssueCode::ChangeConflict];
@@ -54,7 +54,7 @@ impl<'a> InboxPlanner<'a> {
         // A closed issue records that an operator has dealt with an edit by hand. It stays for as
         // long as the two orders differ.
         self.keep_issues_where(|issue, state| {
-            CHANGE_ISSUES.contains(&issue.code) && state == State::Closed
+            CHANGE_ISSUES.contains(&issue.code) && state == IssueState::Closed
         });
 
         let Some(subject) = self.subject_of_due_edit(ours, &edit) else {

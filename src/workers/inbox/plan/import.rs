@@ -9,7 +9,7 @@ use rust_decimal::Decimal;
 use super::{EventKind, InboxAction, InboxCommand, InboxPlanner, SAME_SECOND};
 use crate::body::Body;
 use crate::db::Timestamp;
-use crate::issues::{Issue, IssueCode, State};
+use crate::issues::{Issue, IssueCode, IssueState};
 
 /// For this long after the first day begins, a webhook event of the day before may just be late.
 const LATE_WEBHOOK: Duration = Duration::from_hours(1);
@@ -37,7 +37,9 @@ impl InboxPlanner<'_> {
 
         // An operator who has closed an import issue may have entered the order in the ERP by hand.
         // The closed issue is the only record of that, so it stays.
-        self.keep_issues_where(|issue, state| state == State::Closed && issue.code.blocks_import());
+        self.keep_issues_where(|issue, state| {
+            state == IssueState::Closed && issue.code.blocks_import()
+        });
         let may_be_entered_by_hand = self.has_closed_import_issue();
         if may_be_entered_by_hand && self.repeats_previous_snapshot() {
             self.keep_issues_where(|issue, _| issue.code.blocks_import());
@@ -247,7 +249,7 @@ impl InboxPlanner<'_> {
         self.facts
             .issues
             .iter()
-            .any(|(issue, state)| *state == State::Closed && issue.code.blocks_import())
+            .any(|(issue, state)| *state == IssueState::Closed && issue.code.blocks_import())
     }
 
     /// Whether the current snapshot has the date, the stage and the deletion of the previous one.

@@ -9,7 +9,7 @@ use super::changes::CHANGE_ISSUES;
 use super::refunds::PendingRefunds;
 use super::{InboxCommand, InboxPlanner, OurOrder};
 use crate::db::Timestamp;
-use crate::issues::{Issue, IssueCode, State};
+use crate::issues::{Issue, IssueCode, IssueState};
 use crate::order::decision;
 use crate::store::order::Fulfilment;
 
@@ -31,7 +31,7 @@ impl InboxPlanner<'_> {
         // Only an operator can tell that a change was reverted in the ERP too, so that issue stays
         // until it is closed.
         self.keep_issues_where(|issue, state| {
-            issue.code == IssueCode::ChangeReverted && state == State::Open
+            issue.code == IssueCode::ChangeReverted && state == IssueState::Open
         });
 
         if self.facts.current.incomplete {
@@ -279,7 +279,7 @@ impl InboxPlanner<'_> {
         // with a subject is about another cancellation, which was made at the desk.
         let is_given_up = self
             .stored_issues(IssueCode::CancelRejected)
-            .any(|(issue, state)| *state == State::Closed && issue.subject.is_empty());
+            .any(|(issue, state)| *state == IssueState::Closed && issue.subject.is_empty());
         if is_given_up {
             self.keep_issues(&[IssueCode::CancelRejected]);
             return;

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::refunds::PendingRefunds;
 use super::{InboxCommand, InboxPlanner, OurOrder};
 use crate::db;
-use crate::issues::{Issue, IssueCode, State};
+use crate::issues::{Issue, IssueCode, IssueState};
 use crate::money::{Currency, exact};
 use crate::problem::Code;
 
@@ -159,7 +159,7 @@ impl InboxPlanner<'_> {
         }
 
         self.stored_issues(IssueCode::PaymentMismatch)
-            .any(|(issue, state)| *state == State::Closed || !payment_fits_now(issue, ours))
+            .any(|(issue, state)| *state == IssueState::Closed || !payment_fits_now(issue, ours))
     }
 
     /// The amount that was worked out when the order was first seen paid, if an issue has stored

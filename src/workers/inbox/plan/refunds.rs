@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder};
 use crate::db::{self, Timestamp};
-use crate::issues::{Issue, IssueCode, State, refund_subject};
+use crate::issues::{Issue, IssueCode, IssueState, refund_subject};
 
 /// The most refunds of one order that are sent.
 const MAX_REFUNDS: usize = 20;
@@ -88,12 +88,7 @@ impl<'a> InboxPlanner<'a> {
             .value(&ids.len().to_string());
         self.raise(issue);
 
-        self.keep_issues_where(|issue, _| {
-            matches!(
-                issue.code,
-                IssueCode::RefundAwaitingDetails | IssueCode::RefundNotSent
-            )
-        });
+        self.keep_issues_where(|issue, _| issue.code.is_unrecorded_refund());
     }
 
     /// Decides whether one of the shop's refunds needs nothing, is ready to be sent, or has to wait
@@ -138,7 +133,7 @@ impl<'a> InboxPlanner<'a> {
     fn is_refund_left_to_operator(&self, subject: &str) -> bool {
         self.facts.issues.iter().any(|(issue, state)| {
             let asks_operator = issue.code != IssueCode::RefundAwaitingDetails;
-            issue.subject == subject && (*state == State::Closed || asks_operator)
+            issue.subject == subject && (*state == IssueState::Closed || asks_operator)
         })
     }
 

@@ -247,20 +247,20 @@ impl InboxFacts {
             .here(|ours| ours.shipped_at = Some(at(hours)))
     }
 
-    fn issue(mut self, issue: Issue, state: State) -> InboxFacts {
+    fn issue(mut self, issue: Issue, state: IssueState) -> InboxFacts {
         self.issues.push((issue, state));
         self
     }
 
     fn open(self, code: IssueCode) -> InboxFacts {
-        self.issue(Issue::new(code), State::Open)
+        self.issue(Issue::new(code), IssueState::Open)
     }
 
     fn closed(self, code: IssueCode) -> InboxFacts {
-        self.issue(Issue::new(code), State::Closed)
+        self.issue(Issue::new(code), IssueState::Closed)
     }
 
-    fn refund_issue(self, code: IssueCode, state: State) -> InboxFacts {
+    fn refund_issue(self, code: IssueCode, state: IssueState) -> InboxFacts {
         self.issue(
             Issue::new(code).subject(&refund_subject("shop", "7", "9")),
             state,
@@ -285,7 +285,7 @@ fn check(rows: Vec<(&str, InboxFacts, &str)>) {
     for (case, facts, expected) in rows {
         let is_closed = |issue: &Issue| {
             facts.issues.iter().any(|(old, state)| {
-                (old.code, &old.subject, *state) == (issue.code, &issue.subject, State::Closed)
+                (old.code, &old.subject, *state) == (issue.code, &issue.subject, IssueState::Closed)
             })
         };
         let mut actions = Vec::new();
@@ -373,7 +373,7 @@ fn first_day() {
 fn a_purchase_and_a_cancellation_in_the_same_second() {
     let late_purchase = || in_sync().not_imported().stage(Stage::Cancelled).then().stage(Stage::Purchased);
     let late_cancellation = in_sync().not_imported().paid(false).then().stage(Stage::Cancelled);
-    let repeated = || late_purchase().then().issue(Issue::new(C::StaleSnapshot).subject("same-second"), State::Open);
+    let repeated = || late_purchase().then().issue(Issue::new(C::StaleSnapshot).subject("same-second"), IssueState::Open);
     check(vec![
         ("the purchase arrives last", late_purchase(), "!stale_snapshot"),
         ("the cancellation arrives last", late_cancellation, "!stale_snapshot"),
@@ -483,7 +483,7 @@ fn cancellation_and_deletion() {
         ("then a custom status", in_sync().stage(Stage::Unknown).state(CANCELLED).open(C::OrderReopened), "!order_reopened"),
         ("cancelled only here", in_sync().state(CANCELLED), ""),
         ("refunded in full", in_sync().fully_refunded(), "cancel refund-9"),
-        ("refunded in full, by hand", in_sync().fully_refunded().refund_issue(C::RefundNotSent, State::Closed), ""),
+        ("refunded in full, by hand", in_sync().fully_refunded().refund_issue(C::RefundNotSent, IssueState::Closed), ""),
         ("returned after its shipment", in_sync().fully_refunded().shipped(2), "refund-9"),
         ("shipped after its refund", in_sync().fully_refunded().shipped(6), "!refunded_but_shipped refund-9"),
         ("refunded except for a gift card", gift_card, "!refunded_except_gift_card refund-9"),
@@ -507,7 +507,7 @@ fn reopening() {
     let again = || in_sync().state(CANCELLED).with(|facts| facts.erp = Capabilities::ALL);
     let reopened = || again().state(OrderState::Cancelled(CancelledBy::Shop));
     let same_second = || reopened().stage(Stage::Cancelled).then().stage(Stage::Purchased);
-    let in_doubt = || reopened().then().issue(Issue::new(C::ReopenWaiting).subject("same-second"), State::Open);
+    let in_doubt = || reopened().then().issue(Issue::new(C::ReopenWaiting).subject("same-second"), IssueState::Open);
     let second_life = |facts: InboxFacts| facts.here(|ours| ours.reopened_version = Some(4));
     let forgotten = |facts: InboxFacts| facts.with(|facts| facts.previous = None);
     check(vec![
@@ -561,16 +561,16 @@ fn payments() {
         ("a transfer pays after it", transfer(), "refund-9 paid(15)"),
         ("unless the shop dates it later", transfer().fetched(4), "paid(20) refund-9"),
         ("the shop does not say", transfer().fetch_failed(), "!refund_awaiting_details !payment_awaiting_refund"),
-        ("that refund was booked by hand", transfer().api().refund_issue(C::RefundAwaitingDetails, State::Closed), "paid(15)"),
+        ("that refund was booked by hand", transfer().api().refund_issue(C::RefundAwaitingDetails, IssueState::Closed), "paid(15)"),
         ("the ERP rejected the order", paid().refund("9", 5).state(OrderState::Rejected), "!payment_awaiting_order"),
-        ("and takes it now", transfer().issue(of(C::PaymentAwaitingOrder, 20), State::Closed), "paid(20) refund-9"),
+        ("and takes it now", transfer().issue(of(C::PaymentAwaitingOrder, 20), IssueState::Closed), "paid(20) refund-9"),
         ("while it is being cancelled", paid().state(CANCELLING), "paid(20)"),
         ("after it was cancelled", paid().state(CANCELLED), "paid(20)"),
         ("unless it was left to an operator", paid().then().state(CANCELLED).open(C::PaymentNotSent), "!payment_not_sent"),
         ("too much", paid().submitted(InboxCommand::Pay, Some(Code::Overpayment)), "!payment_mismatch"),
-        ("the order was replaced to fit", replaced(State::Open), "paid(25)"),
-        ("but an operator was first", replaced(State::Closed), ""),
-        ("a smaller total changes nothing", paid().issue(of(C::PaymentMismatch, 25), State::Open), "!payment_mismatch"),
+        ("the order was replaced to fit", replaced(IssueState::Open), "paid(25)"),
+        ("but an operator was first", replaced(IssueState::Closed), ""),
+        ("a smaller total changes nothing", paid().issue(of(C::PaymentMismatch, 25), IssueState::Open), "!payment_mismatch"),
         ("rejected otherwise", paid().submitted(InboxCommand::Pay, Some(Code::Forbidden)), "!payment_not_sent"),
         ("booked by hand", paid().closed(C::PaymentNotSent), ""),
     ]);
@@ -581,7 +581,7 @@ fn payments() {
 fn refunds() {
     let refunded = || in_sync().refund("9", 5);
     let sent = |facts: InboxFacts| facts.here(|ours| ours.refunds.push(("9".to_owned(), true)));
-    let waiting = |facts: InboxFacts| facts.refund_issue(C::RefundAwaitingDetails, State::Open);
+    let waiting = |facts: InboxFacts| facts.refund_issue(C::RefundAwaitingDetails, IssueState::Open);
     let unreadable = || refunded().with(|facts| facts.current.refunds = None);
     let many = (0..21).fold(in_sync(), |facts, id| facts.refund(&id.to_string(), 1));
     check(vec![
@@ -594,10 +594,10 @@ fn refunds() {
         ("neither it nor its order has lines", refunded().unreadable().fetched(4), "!refund_awaiting_details !order_unreadable"),
         ("the shop responds again", waiting(refunded().fetched(4)), "refund-9"),
         ("it goes on in the trash", waiting(in_sync().deleted().fetched(4)), "!order_deleted refund-9"),
-        ("booked by hand while it waited", refunded().fetched(4).refund_issue(C::RefundAwaitingDetails, State::Closed), ""),
+        ("booked by hand while it waited", refunded().fetched(4).refund_issue(C::RefundAwaitingDetails, IssueState::Closed), ""),
         ("rejected", refunded().submitted(InboxCommand::Refund("9".to_owned()), Some(Code::RefundTooHigh)), "!refund_not_sent"),
-        ("that stays with the operator", refunded().refund_issue(C::RefundNotSent, State::Open), "!refund_not_sent"),
-        ("until the shop deletes it", in_sync().refund_issue(C::RefundNotSent, State::Open), ""),
+        ("that stays with the operator", refunded().refund_issue(C::RefundNotSent, IssueState::Open), "!refund_not_sent"),
+        ("until the shop deletes it", in_sync().refund_issue(C::RefundNotSent, IssueState::Open), ""),
         ("older than the key retention", refunded().with(|facts| facts.now = at(2_000)), "!refund_not_sent"),
         ("too many", many, "!refunds_unreadable"),
         ("unreadable", unreadable(), "!refunds_unreadable"),
