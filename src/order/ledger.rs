@@ -7,7 +7,7 @@ use model::order::Order;
 
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{self, Issue, IssueCode, IssueState};
+use crate::issues::{self, Issue, IssueState};
 use crate::money::exact;
 use crate::store::order::{self, FIRST_VERSION, OrderRow};
 use crate::store::refund::{self, Refund, RefundRow};
