@@ -153,7 +153,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Migrate(migrate) => return cli::migrate::run(&config, &migrate),
         Command::Backup { file } => cli::backup::backup(&config.database, &file)?,
         Command::Restore { file, with_journal } => {
-            cli::backup::restore(&config.database, &file, with_journal)?
+            cli::backup::restore(&config.database, &file, with_journal)?;
         }
         Command::Restored => cli::backup::restored(&config.database)?,
         Command::Relay => relay(config)?,

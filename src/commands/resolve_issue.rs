@@ -173,7 +173,7 @@ fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandErr
     }
     let erp = connectors::capabilities(tx.db, tenant_id)?;
     of_erp::update(tx.db, tenant_id, order, |issues| {
-        decision::review(issues, &ledger, erp)
+        decision::review(issues, &ledger, erp);
     })?;
     Ok(false)
 }

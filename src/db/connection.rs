@@ -242,7 +242,7 @@ impl Db {
                 self.wait_for_locks(lock_wait)?;
             }
             Db::Sqlite(conn) => {
-                AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN IMMEDIATE")?
+                AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN IMMEDIATE")?;
             }
         }
         Ok(())

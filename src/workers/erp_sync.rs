@@ -265,7 +265,7 @@ impl ErpPoller {
             }
             match page.next {
                 Some(next) if next > progress.after => {
-                    (progress.after, progress.failures) = (next, 0)
+                    (progress.after, progress.failures) = (next, 0);
                 }
                 Some(_) => break,
                 None => return Ok(()),

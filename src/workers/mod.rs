@@ -79,10 +79,10 @@ pub async fn keyed_until<T, E: Display>(
         match AssertUnwindSafe(Box::pin(work(item))).catch_unwind().await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                log::warn!(worker = name, key:%, error:%; "background work failed and will be retried")
+                log::warn!(worker = name, key:%, error:%; "background work failed and will be retried");
             }
             Err(_) => {
-                log::error!(worker = name, key:%; "background work panicked and will be retried")
+                log::error!(worker = name, key:%; "background work panicked and will be retried");
             }
         }
         key

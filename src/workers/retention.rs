@@ -92,7 +92,7 @@ impl Cleaner {
             }
             let swept = self
                 .finish(sweep, |batch| {
-                    metrics.count_cleaned(batch.step.as_str(), batch.rows)
+                    metrics.count_cleaned(batch.step.as_str(), batch.rows);
                 })
                 .await;
             metrics.count_sweep(swept.is_ok());

@@ -153,10 +153,10 @@ fn two_instances_pass_every_safety_rule(database: &Database) {
         })),
         // The stock is written after the order, so the failure must roll something back.
         fail: Some(hook(|| {
-            database.execute("ALTER TABLE stock RENAME TO broken")
+            database.execute("ALTER TABLE stock RENAME TO broken");
         })),
         recover: Some(hook(|| {
-            database.execute("ALTER TABLE broken RENAME TO stock")
+            database.execute("ALTER TABLE broken RENAME TO stock");
         })),
     };
     let options = Options::parse_from([

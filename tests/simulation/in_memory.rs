@@ -233,7 +233,7 @@ impl Service {
                     assert!(facts.results.commands.len() < 100, "the plan does not end");
                 }
                 Some(InboxAction::FetchRefunds) => {
-                    facts.results.refunds = Some(Ok(shop.fetch_refunds()))
+                    facts.results.refunds = Some(Ok(shop.fetch_refunds()));
                 }
                 Some(InboxAction::Refetch) => facts.results.refetch = Some(Ok(())),
                 Some(other) => panic!("an imported order needs no {other:?}"),
@@ -304,7 +304,7 @@ impl Service {
             InboxCommand::Amend(_) => self.apply(&LedgerEvent::Amended(Box::new(read(body))))?,
             InboxCommand::Pay => self.apply(&LedgerEvent::Paid(String::new(), read(body)))?,
             InboxCommand::Refund(id) => {
-                self.apply(&LedgerEvent::Refunded(id.clone(), read(body)))?
+                self.apply(&LedgerEvent::Refunded(id.clone(), read(body)))?;
             }
             InboxCommand::WithdrawRefund(id) => {
                 self.apply(&LedgerEvent::RefundDeleted(id.clone()))?;
@@ -362,7 +362,7 @@ impl Service {
             MessageType::PaymentReceived if !queued.releases_hold => return,
             MessageType::PaymentReceived => sale.is_stopped = false,
             MessageType::RefundCreated => {
-                sale.refund(self.as_sent(&queued.ledger).refunds().last().unwrap())
+                sale.refund(self.as_sent(&queued.ledger).refunds().last().unwrap());
             }
             _ => {}
         }

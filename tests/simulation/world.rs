@@ -78,11 +78,11 @@ impl World {
                 );
             }
             (Event::Return(product), Some(sale)) => {
-                sale.returned[product] += sale.kept(product).min(1)
+                sale.returned[product] += sale.kept(product).min(1);
             }
             (Event::Invoice, Some(sale)) => sale.invoice(),
             (Event::EditInErp(edit), Some(sale)) if self.service.erp.amends => {
-                sale.edit_by_staff(edit)
+                sale.edit_by_staff(edit);
             }
             _ => {}
         }

@@ -103,7 +103,7 @@ impl SpanExporter for LoggingExporter {
             self.is_failing.swap(result.is_err(), Ordering::Relaxed),
         ) {
             (Err(error), false) => {
-                log::warn!(error:%; "cannot export spans; they are dropped until this recovers")
+                log::warn!(error:%; "cannot export spans; they are dropped until this recovers");
             }
             (Ok(()), true) => log::info!("spans are exported again"),
             _ => {}

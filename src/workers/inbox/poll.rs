@@ -422,7 +422,7 @@ impl Poll<'_> {
                 Ok(()) => {}
                 // One order that the shop cannot return holds up no other.
                 Err(error) if error.kind == ShopErrorKind::BadResponse => {
-                    result = Err(error.into())
+                    result = Err(error.into());
                 }
                 Err(error) => return Err(error.into()),
             }

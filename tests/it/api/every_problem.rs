@@ -168,7 +168,7 @@ impl Walk {
         let mark = |value: &str| {
             database.execute(&format!(
                 "UPDATE claims SET fingerprint = {value} WHERE {the_claim}"
-            ))
+            ));
         };
         mark("'v9:' || fingerprint");
         let unreadable = working.ask(&self.client, KEY).await;

@@ -47,7 +47,7 @@ async fn lagging_odoo_replica_is_retried() {
 
     erp.with(|erp| {
         (erp.replica, erp.orders[0]["delivery_status"]) =
-            (Some(erp.orders[0].clone()), json!("full"))
+            (Some(erp.orders[0].clone()), json!("full"));
     });
     assert_eq!(
         gateway

@@ -62,18 +62,18 @@ fn small_lookups_do_not_scan_the_tenant() {
     let ids = ["a", "b", "c", "d"].map(OrderId::from);
     let name = Some("nobody".to_owned());
     by("(tenant_id=? AND order_id=?)", &|db| {
-        drop(shipment::of_orders(db, &"acme".into(), &ids.each_ref()))
+        drop(shipment::of_orders(db, &"acme".into(), &ids.each_ref()));
     });
     by("COVERING INDEX outbox_by_due", &|db| {
-        drop(order_service::outbox::backlog(db))
+        drop(order_service::outbox::backlog(db));
     });
     by("issues_open", &|db| {
-        drop(issues::entries::oldest(db, &"acme".into(), 1_000))
+        drop(issues::entries::oldest(db, &"acme".into(), 1_000));
     });
     let key = OrderKey::new(&"acme".into(), "shop", "1");
     by("issues_of_order", &|db| drop(issues::of_order(db, &key)));
     by("inbox_events_of_order", &|db| {
-        drop(events::first_pending(db, &key))
+        drop(events::first_pending(db, &key));
     });
     for (index, filter) in [
         (
@@ -99,7 +99,7 @@ fn small_lookups_do_not_scan_the_tenant() {
         ),
     ] {
         by(index, &|db| {
-            drop(search::page(db, &"acme".into(), &filter, 100))
+            drop(search::page(db, &"acme".into(), &filter, 100));
         });
     }
 }

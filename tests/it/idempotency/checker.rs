@@ -53,10 +53,10 @@ fn passes_every_safety_rule(database: &Database) {
         })),
         // The lines are written after the order, so the failure must roll something back.
         fail: Some(hook(|| {
-            database.execute("ALTER TABLE order_lines RENAME TO broken")
+            database.execute("ALTER TABLE order_lines RENAME TO broken");
         })),
         recover: Some(hook(|| {
-            database.execute("ALTER TABLE broken RENAME TO order_lines")
+            database.execute("ALTER TABLE broken RENAME TO order_lines");
         })),
     };
 

@@ -72,7 +72,7 @@ pub fn check(world: &World, order_id: &str, invoice: &str, total: &str) {
     let erp = connectors::capabilities(db, TENANT).expect("the database works");
     let mut verdict = Verdict::NotChecked;
     of_erp::update(db, TENANT, &row, |issues| {
-        verdict = differences::review(issues, &comparison, &ledger, erp, false)
+        verdict = differences::review(issues, &comparison, &ledger, erp, false);
     })
     .expect("the database works");
     let check = Check {

@@ -289,7 +289,7 @@ pub async fn check_payments_after_restore(gateway: &dyn Gateway, trial: &Trial<'
             .await
         {
             Err(Failure::Conflict(why)) if was_there.is_none() => {
-                assert!(why.contains("restore"), "{why}")
+                assert!(why.contains("restore"), "{why}");
             }
             result => assert_eq!(
                 Some(result.expect(trial.kind).before),

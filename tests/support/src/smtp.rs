@@ -265,7 +265,7 @@ fn serve(state: &State, stream: TcpStream) -> Option<()> {
                 session.reply(Phase::Encryption, "502 not here")?;
             }
             "EHLO" => {
-                session.write_line("250-mail.test\r\n250-8BITMIME\r\n250 AUTH PLAIN LOGIN")?
+                session.write_line("250-mail.test\r\n250-8BITMIME\r\n250 AUTH PLAIN LOGIN")?;
             }
             "AUTH" => {
                 let decoded = STANDARD.decode(line.rsplit(' ').next()?).ok()?;

@@ -94,7 +94,7 @@ impl SaleOptions {
         for (source, target) in Mappings::read(mappings)?.all() {
             match source {
                 Source::Sku(_) | Source::Variant(_) => {
-                    self.skus.goods.set(&source, Some(target.to_owned()))
+                    self.skus.goods.set(&source, Some(target.to_owned()));
                 }
                 Source::Line(kind) => self.skus.set(kind, target),
                 Source::Tax(name) => {

@@ -403,7 +403,7 @@ impl Server {
         match self.defect {
             Some(Defect::StaysLockedAfterDisconnect) if is_closed(socket) => {}
             Some(Defect::ForgetsKeyAfterDisconnect) if is_closed(socket) => {
-                drop(state.claims.remove(&id))
+                drop(state.claims.remove(&id));
             }
             _ => drop(state.claims.insert(
                 id,

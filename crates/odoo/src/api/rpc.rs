@@ -143,7 +143,7 @@ impl Api {
         match &mut result {
             // `fields_get` is asked in the names of this version, and responds in them.
             Ok((Reply::Done(returned), _)) if method != "fields_get" => {
-                login.dialect.result(model, returned)
+                login.dialect.result(model, returned);
             }
             // A database that was set up again has other user ids.
             Err(Failure::Unauthorized(_)) => *self.stored_login() = None,

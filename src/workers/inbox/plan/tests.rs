@@ -137,7 +137,7 @@ impl InboxFacts {
     fn total(self, total: u32) -> InboxFacts {
         self.with(|facts| {
             (facts.current.order, facts.current.total) =
-                (Ok(order(total)), Some((total.into(), euro())))
+                (Ok(order(total)), Some((total.into(), euro())));
         })
     }
 
@@ -238,7 +238,7 @@ impl InboxFacts {
             ours.ledger = ours
                 .ledger
                 .apply(&LedgerEvent::Refunded("ref_1".to_owned(), refund))
-                .unwrap()
+                .unwrap();
         })
     }
 

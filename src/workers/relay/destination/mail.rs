@@ -43,7 +43,7 @@ impl Transport for ToMail {
     async fn send(&self, mail: &Mail, deadline: Instant) -> Result<Receipt, Failure> {
         self.0
             .send(&mail.email, deadline, || {
-                mail.has_started_data.store(true, Ordering::Relaxed)
+                mail.has_started_data.store(true, Ordering::Relaxed);
             })
             .await
     }

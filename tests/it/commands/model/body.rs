@@ -87,10 +87,10 @@ impl OrderBody {
             None => {}
             Some(Extra::Note) => drop(body.insert("note".to_owned(), "Ľuba 🧀 \"\\\n ".into())),
             Some(Extra::BagOfNumber) => {
-                drop(body.insert("extensions".to_owned(), json!({"qty": 2, "none": null})))
+                drop(body.insert("extensions".to_owned(), json!({"qty": 2, "none": null})));
             }
             Some(Extra::BagOfText) => {
-                drop(body.insert("extensions".to_owned(), json!({"qty": "2"})))
+                drop(body.insert("extensions".to_owned(), json!({"qty": "2"})));
             }
         }
         match self.fault {

@@ -272,7 +272,7 @@ impl<'a, 'b> Runner<'a, 'b> {
                     return Ok(());
                 }
                 Err(difference) => {
-                    writeln!(differences, "in one order: {difference}").expect("text takes text")
+                    writeln!(differences, "in one order: {difference}").expect("text takes text");
                 }
             }
         }

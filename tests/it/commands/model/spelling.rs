@@ -168,7 +168,7 @@ impl Spelling {
             Value::String(content) if !in_bag => self.write_text(text, name, content),
             Value::String(content) => self.write_string(text, content),
             Value::Number(number) if self.has(Twist::ZerosInNumbers) => {
-                write!(text, "{number}.0").expect("text")
+                write!(text, "{number}.0").expect("text");
             }
             other => write!(text, "{other}").expect("text"),
         }
@@ -180,7 +180,7 @@ impl Spelling {
         }
         match name {
             "currency" if self.has(Twist::LowerCase) => {
-                self.write_string(text, &content.to_lowercase())
+                self.write_string(text, &content.to_lowercase());
             }
             name if INSTANTS.contains(&name) && self.has(Twist::Offset) => {
                 let instant = chrono::DateTime::parse_from_rfc3339(content)

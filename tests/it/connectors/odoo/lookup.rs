@@ -88,7 +88,7 @@ async fn hidden_sale_does_not_complete_a_cancellation() {
         .expect("it is taken");
     odoo.with(|odoo| {
         (odoo.stale, odoo.orders[0]["sent"][0]["origin"]) =
-            (Some(("order", json!(false))), json!(""))
+            (Some(("order", json!(false))), json!(""));
     });
     let cancel = delivery(MessageType::OrderCancelled, "web/1", &small(1));
     assert!(matches!(

@@ -51,7 +51,8 @@ impl Behaviour for Replay {
 fn replay(recording: &str) -> (Scripted<Replay>, Box<dyn Gateway>) {
     let odoo = Scripted::<Replay>::start();
     odoo.with(|odoo| {
-        odoo.responses = serde_json::from_str::<Value>(recording).expect("JSON")["responses"].take()
+        odoo.responses =
+            serde_json::from_str::<Value>(recording).expect("JSON")["responses"].take();
     });
     let gateway = sales::gateway(&sales::connection(
         "odoo",

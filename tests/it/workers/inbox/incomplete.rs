@@ -34,7 +34,7 @@ async fn a_refund_waits(world: &World, spoil: fn(&mut Value)) {
     refunded["refunds"] =
         json!([{"id": 9, "total": "-5", "date_created_gmt": "2026-12-17T08:00:00"}]);
     api.with(|api| {
-        (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()])
+        (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()]);
     });
     spoil(&mut refunded);
     for order in [at(7, "processing", true), refunded] {

@@ -193,7 +193,7 @@ pub(super) fn connect(world: &World, api: &Scripted<Api>) -> Woo {
     let url = format!("http://{}", api.address());
     let shop = Woo::with_api(world, &url, KEY.0);
     api.with(|api| {
-        (api.hook, api.hook_status) = (format!("https://orders.example{}", shop.path), "active")
+        (api.hook, api.hook_status) = (format!("https://orders.example{}", shop.path), "active");
     });
     world
         .database()

@@ -82,7 +82,7 @@ impl<'a> Sold<'a> {
             (shop.order, shop.lists) = (
                 order,
                 lists.iter().map(|list| (*list, Vec::new())).collect(),
-            )
+            );
         });
         let secrets = Secrets::from_iter(
             [KEY, SECRET].map(|(name, secret)| (name.to_owned(), secret.to_owned())),

@@ -26,7 +26,7 @@ pub fn statements_of(database: &Database, work: impl FnOnce(&mut Db)) -> Vec<Str
     let mut db = connect(database);
     match &mut db {
         Db::Postgres(postgres) | Db::Citus(postgres) => {
-            postgres.connection().set_instrumentation(catch)
+            postgres.connection().set_instrumentation(catch);
         }
         Db::Sqlite(conn) => conn.set_instrumentation(catch),
     }

@@ -131,7 +131,7 @@ impl Protocol {
             Phase::Forgetting(_) => actions.push(waits(Action::Forget(call))),
             Phase::Claimed => actions.push(Action::Execute(call)),
             Phase::Executed(_) if self.has(Flaw::CommitsBeforeTheReply) => {
-                actions.push(Action::Commit(call))
+                actions.push(Action::Commit(call));
             }
             Phase::Executed(_) | Phase::Unrecorded(_) => actions.push(Action::Record(call)),
             Phase::Recorded(_) => actions.push(Action::Commit(call)),

@@ -28,7 +28,7 @@ impl State {
             *token = (1..)
                 .zip(&tokens)
                 .find(|(_, old)| *old == token)
-                .map_or(0, |(new, _)| new)
+                .map_or(0, |(new, _)| new);
         };
         self.relays
             .iter_mut()

@@ -112,7 +112,7 @@ impl Model for Protocol {
             Action::WindowEnds => {
                 next.message.unknown = Some(Since {
                     window_is_over: true,
-                })
+                });
             }
             Action::Decide(token) => self.decide(&mut next, token)?,
             Action::ErpChanges => {
@@ -280,7 +280,7 @@ impl Protocol {
             Verification::Manual => state.report(relay, Outcome::Manual, Uncertainty::Kept),
             _ if is_found => state.report(relay, Outcome::Taken, Uncertainty::None),
             Verification::LookupThenSend => {
-                state.relays[relay] = Relay::MaySend(lease, Uncertainty::Kept)
+                state.relays[relay] = Relay::MaySend(lease, Uncertainty::Kept);
             }
             Verification::LookupAndWait if absence_counts => {
                 state.relays[relay] = Relay::MaySend(lease, Uncertainty::None);
