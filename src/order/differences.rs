@@ -95,7 +95,8 @@ fn has_open_cause(issues: &IssueList, code: IssueCode) -> bool {
 }
 
 /// Whether the open issue `cause` can be the reason for a difference that would be reported with
-/// the code `difference`. Nothing explains a difference in the sale's status.
+/// the code `difference`. Goods that are about to leave are explained only by a rejected stop or
+/// release, and a cancelled or missing sale by nothing.
 fn explains(cause: &Issue, difference: IssueCode) -> bool {
     // An ERP that invoices delivered quantities credits a return by itself.
     if cause.code == IssueCode::GoodsReturned {

@@ -117,12 +117,15 @@ impl CircuitBreaker {
             return self;
         }
 
-        let failures = signal.count_failure(self.failures);
+        // Most failures add one. A wrong setting or a denied login trips the breaker at once, and a
+        // single message that keeps failing does not trip it at all.
+        let failures = signal.failures_after(self.failures);
         if failures < THRESHOLD {
             return CircuitBreaker::new(failures, running_until, now);
         }
 
-        // The fifth failure gets the shortest delay, and each further one doubles it.
+        // The fifth failure gets the shortest delay, and each further one doubles it. Where a probe
+        // costs nothing, the count stops at `MAX_CHEAP_FAILURES`, and the delay stops with it.
         let failures_since_tripping = (failures - THRESHOLD + 1).unsigned_abs();
         let probe_at = now + policy.probe_backoff(failures_since_tripping, jitter);
         CircuitBreaker::new(failures, running_until.max(Some(probe_at)), now)
@@ -185,7 +188,7 @@ impl Signal {
 
     /// Returns the connection's number of consecutive failures after this signal. That number
     /// decides whether the breaker trips, and how long it then waits.
-    fn count_failure(self, failures: i32) -> i32 {
+    fn failures_after(self, failures: i32) -> i32 {
         let one_more = failures.saturating_add(1);
 
         match self {

@@ -128,8 +128,9 @@ impl RefundEntry {
         items.retain(|item| !is_empty(item));
     }
 
-    /// How many of this refund's credited pieces of a line `amount` pays for. If the refund credits
-    /// three mugs at 10, an amount of 25 pays for two.
+    /// How many of this refund's credited pieces of a line `amount` pays for. The amount is what an
+    /// edit has left overpaid, so those pieces can turn from a credit into a repayment. If the
+    /// refund credits three mugs at 10, an amount of 25 pays for two.
     fn pieces_paid_by(&self, amount: Decimal, line_id: &str, order: &Order) -> Decimal {
         let mut items = self.split.items.iter();
         let Some(item) = items.find(|item| item.line_id == line_id && names_pieces(item)) else {
