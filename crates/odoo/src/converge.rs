@@ -30,6 +30,8 @@ mod payouts;
 mod position;
 mod snapshot;
 mod stop;
+#[cfg(test)]
+mod story;
 mod warning;
 
 pub(super) use books::{DOCUMENT, JOURNAL_ITEM, number_of, share};

@@ -188,3 +188,77 @@ fn standing_rows<'a>(sale: &'a Sale, sold: &'a SaleLine) -> Vec<(&'a Document, R
     standing.retain(|(_, rest)| !rest.qty.is_zero());
     standing
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::story::check;
+
+    #[test]
+    fn pieces_that_an_edit_removes_from_a_posted_invoice_are_reversed() {
+        check(
+            "invoice 3 at 10; was 3 at 10; order 2 at 10       => optional correction 1 at 10
+             invoice 3 at 10; was 3 at 10; order 0 at 10       => optional correction 3 at 10
+             invoice 3 at 10; was 3 at 10; order 4 at 10       => nothing
+             draft invoice 3 at 10; was 3 at 10; order 2 at 10 => nothing
+             was 3 at 10; order 2 at 10                        => nothing
+             invoice 3 at 10; order 2 at 10; cancelled         => nothing
+             invoice 1 at 10; invoice 2 at 10; order 1 at 10   => optional correction 1 at 10 + 1 at 10",
+        );
+    }
+
+    #[test]
+    fn pieces_are_reversed_once_whoever_has_done_it() {
+        check(
+            "invoice 3 at 10; draft correction 1 at 10; order 2 at 10 => nothing
+             invoice 3 at 10; staff 1 at 10; order 2 at 10            => nothing
+             invoice 3 at 10; correction 1 at 10; order 1 at 10       => optional correction 1 at 10",
+        );
+    }
+
+    #[test]
+    fn refunded_pieces_are_left_to_the_credit_note_of_their_refund() {
+        check(
+            "invoice 3 at 10; refund A 10 for 1; sale 2 at 10                 => nothing
+             invoice 3 at 10; refund A 10 for 1; note A 1 at 10; sale 2 at 10 => nothing
+             invoice 3 at 10; refund A 10 for 1; was 3 at 10; order 2 at 10; sale 1 at 10 => optional correction 1 at 10",
+        );
+    }
+
+    #[test]
+    fn a_new_price_or_tax_reverses_the_whole_line() {
+        check(
+            "invoice 3 at 10; was 3 at 10; order 3 at 8    => correction 3 at 10
+             invoice 3 at 10; was 3 at 10; order 3 at 12   => correction 3 at 10
+             invoice 3 at 10; was 3 at 10; order 3 at 9.99 => nothing
+             invoice 3 at 10; new tax                      => correction 3 at 10
+             invoice 3 at 10; correction 3 at 10; invoice 3 at 8; was 3 at 10; order 3 at 8 => nothing",
+        );
+    }
+
+    #[test]
+    fn a_price_that_the_message_does_not_change_is_left_to_staff() {
+        check(
+            "invoice 3 at 9 => nothing
+             invoice 3 at 9; refund A 10 for 1; sale 2 at 10; send A => note A 10 for 1 linking 1",
+        );
+    }
+
+    #[test]
+    fn credit_that_the_customer_has_got_is_deducted() {
+        check(
+            "invoice 3 at 10; staff 4; order 2 at 10    => correction 1 at 10 + -4
+             invoice 3 at 10; staff 9.98; order 2 at 10 => correction 1 at 10 + -10
+             invoice 3 at 10; staff 25; order 2 at 10   => correction 1 at 10 + -10
+             invoice 3 at 10; staff 4; refund X 4; order 2 at 10 => optional correction 1 at 10",
+        );
+    }
+
+    #[test]
+    fn what_no_credit_note_can_correct_is_reported() {
+        check(
+            "draft invoice 3 at 10; was 3 at 10; order 3 at 8 => the draft invoice has the old price of 'Mug'; delete it, and invoice again
+             invoice 1 at -5; was 1 at -5; order 1 at -8      => a discount has changed since the invoice; reverse the invoice, and invoice again
+             invoice 1 at -5; was 1 at -5; order 0 at -5      => nothing",
+        );
+    }
+}

@@ -276,3 +276,107 @@ impl<'a> Planner<'a> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::story::check;
+
+    #[test]
+    fn only_a_refunds_own_message_makes_its_credit_note() {
+        check(
+            "refund A 5; send A                           => note A 5
+             refund A 5                                   => nothing
+             refund A 5; refund B 7; send B               => note B 7
+             refund A 5; draft note A 5; send A           => nothing
+             refund A 5; note A 5; send A                 => nothing
+             refund A 5; note A 5; refund B 5; send B     => note B 5
+             refund X 5                                   => nothing",
+        );
+    }
+
+    #[test]
+    fn any_message_replaces_an_outdated_draft() {
+        check(
+            "refund A 5; outdated note A 8                     => note A 5
+             refund A 5; outdated note A 8; refund B 2; send B => note A 5; note B 2",
+        );
+    }
+
+    #[test]
+    fn a_draft_that_only_lacks_its_rounding_line_is_finished() {
+        check(
+            "refund A 5; draft note A 4.99; send A => note A 5
+             refund A 5; draft note A 4.90; send A => nothing
+             refund A 5; note A 4.99; send A       => nothing",
+        );
+    }
+
+    #[test]
+    fn only_goods_that_the_customer_does_not_have_are_linked() {
+        check(
+            "refund A 10 for 1; sale 2 at 10; send A                        => note A 10 for 1 linking 1
+             refund A 10 for 1; shipped 3; send A                           => note A 10 for 1
+             refund A 10 for 1; shipped 3; returned 1; sale 2 at 10; send A => note A 10 for 1 linking 1
+             refund A 20 for 2; shipped 2; sale 2 at 10; send A             => note A 20 for 2 linking 1",
+        );
+    }
+
+    #[test]
+    fn what_staff_have_credited_is_not_credited_again() {
+        check(
+            "invoice 3 at 10; staff 5; refund A 5; send A    => nothing
+             invoice 3 at 10; staff 5; refund A 8; send A    => note A 3
+             invoice 3 at 10; staff 4.98; refund A 5; send A => nothing
+             invoice 3 at 10; staff 0.02; refund A 5; send A => note A 5
+             invoice 3 at 10; staff 5; reversal 5; refund A 5; send A => note A 5
+             invoice 3 at 10; staff 1 at 10; refund A 10 for 1; sale 2 at 10; send A => nothing
+             invoice 3 at 10; staff 1 at 10; refund A 20 for 2; sale 1 at 10; send A => note A 10 for 1 linking 1",
+        );
+    }
+
+    #[test]
+    fn credit_by_staff_counts_first_for_a_refund_without_id_and_then_for_the_oldest() {
+        check(
+            "staff 5; refund A 5; refund X 5; send A => note A 5
+             staff 5; refund A 5; refund B 5; send B => note B 5
+             staff 5; refund A 5; refund B 5; send A => nothing
+             staff 8; refund A 5; refund B 5; send B => note B 2",
+        );
+    }
+
+    #[test]
+    fn the_posted_credit_note_of_a_deleted_refund_counts_for_the_next_refund() {
+        check(
+            "note A 10; refund B 30; send B       => note B 20
+             draft note A 10; refund B 30; send B => note B 30",
+        );
+    }
+
+    #[test]
+    fn a_reversed_invoice_is_a_credit_once_nothing_is_left_to_ship() {
+        check(
+            "shipped 3; invoice 3 at 10; staff 3 at 10; refund A 30; send A => nothing
+             shipped 2; invoice 3 at 10; staff 3 at 10; refund A 30; send A => note A 30
+             shipped 3; invoice 3 at 10; staff 3 at 10; invoice 3 at 10; refund A 30; send A => note A 30",
+        );
+    }
+
+    #[test]
+    fn a_return_that_odoo_does_not_invoice_needs_no_credit_note() {
+        check(
+            "by delivery; shipped 3; returned 1; refund A 10; send A => nothing
+             by delivery; shipped 3; returned 1; refund A 15; send A => note A 5
+             by delivery; shipped 3; returned 1; refund A 4; send A  => note A 4
+             shipped 3; returned 1; refund A 10; send A              => note A 10",
+        );
+    }
+
+    #[test]
+    fn a_cancelled_sale_is_credited_no_more_than_its_invoices_charge() {
+        check(
+            "cancelled; invoice 3 at 10; refund A 30; send A                => note A 30
+             cancelled; invoice 2 at 10; refund A 30; send A                => note A 20
+             cancelled; invoice 3 at 10; staff 3 at 10; refund A 30; send A => nothing",
+        );
+    }
+}
