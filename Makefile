@@ -5,7 +5,7 @@
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate bench bench-growth bench-stock dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate bench bench-growth bench-stock bench-odoo dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -41,6 +41,11 @@ bench-growth: dist ## benchmark large tables, the desk, retention and long polls
 
 bench-stock: dist ## benchmark a stock round over 10,000 SKUs
 	python3 -B tests/perf/stock.py
+
+bench-odoo: ## measure what an order and a burst of invoices cost Odoo 19 (set up like test-odoo; options: ORDERS=40, INVOICES=500)
+	@sh tests/tools/need-postgres.sh
+	@sh tests/tools/need-odoo.sh $(PACKAGE)
+	$(CARGO) test --locked --test e2e -- odoo::cost:: --ignored --nocapture --test-threads 1
 
 # The build that is shipped, and the tools of the benchmarks.
 dist:

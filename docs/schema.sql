@@ -254,6 +254,7 @@ CREATE TABLE orders (
     lowered_lines     TEXT,
     payment_status    TEXT,
     debt              BIGINT NOT NULL DEFAULT 0,
+    booked_by_hand    TEXT,
     PRIMARY KEY (tenant_id, order_id),
     UNIQUE (tenant_id, channel, external_order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);

@@ -2,7 +2,7 @@
 //! without the order's `ETag`.
 
 use actix_web::HttpResponse;
-use model::ledger::Comparison;
+use model::comparison::Comparison;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -23,8 +23,8 @@ use crate::store::order_check::Verdict;
 
 /// Compare an order with the ERP
 ///
-/// Returns both sides' figures at the last check: totals, invoices, credit notes, goods and
-/// payments. The request does not contact the ERP.
+/// Returns both sides' figures at the last check: totals, invoices, credit notes, goods and net
+/// paid. The request does not contact the ERP.
 ///
 /// `comparison` is absent before the first check, and out of date while `verdict` is `not_checked`.
 #[utoipa::path(
@@ -115,11 +115,16 @@ fn example() -> Value {
         "comparison": {
             "shopNetSale": "39.9",
             "erpNetSale": "35.91",
+            "shopNetPaid": "39.9",
+            "erpNetPaid": "39.9",
             "books": {"total": "35.91", "toInvoice": "0", "reversed": "0", "documents": [invoice]},
             "lines": [
                 {"lineId": "1", "name": "Mug", "ordered": "2", "credited": "0", "shipped": "2", "returned": "0", "open": "0"},
             ],
             "payments": [{"name": "pi_3Nk", "shop": "39.9", "erp": "39.9", "sameCustomer": true}],
+            "notBookedYet": [],
+            "unassigned": [],
+            "lostInvoices": [],
             "differences": [{"kind": "net_sale", "shop": "39.9", "erp": "35.91"}],
         },
         "links": {"self": format!("{ORDER_PATH}/check"), "order": ORDER_PATH},

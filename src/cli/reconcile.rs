@@ -29,7 +29,8 @@ pub(crate) struct Reconcile {
     /// Compare orders created since this date (UTC) or time: 2026-11-01 or 2026-11-01T08:00:00Z.
     #[arg(long, value_parser = timestamp)]
     since: Timestamp,
-    /// Resend orders that the ERP has lost. The relay looks each one up before sending.
+    /// Resend the orders, payments and refunds that the ERP has lost. The money of a lost order
+    /// needs a second run, once that order has arrived.
     #[arg(long)]
     fix: bool,
 }
@@ -130,6 +131,11 @@ fn write_summary(summary: &Summary) -> io::Result<()> {
         stdout(),
         "summary\tcompared={compared}\tnot_compared={not_compared}\ton_their_way={pending}\tmissing={missing}\textra={extra}\tdifferent={different}\tqueued={queued}"
     )?;
+    if summary.missing > 0 && summary.queued > 0 {
+        let note =
+            "when these orders have arrived, run this again: with Odoo, that resends their money";
+        writeln!(stderr(), "order-service: {note}")?;
+    }
     if summary.extra.is_none() {
         let note = "this ERP cannot list its orders: each order was looked up, so extra orders are not detected";
         writeln!(stderr(), "order-service: {note}")?;

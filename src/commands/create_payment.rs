@@ -1,7 +1,7 @@
 //! `payments.create`: records a full or partial payment. The payment, the order's paid amount and
 //! the outbox message for the ERP commit together.
 
-use model::ledger::LedgerEvent;
+use model::ledger::{Ledger, LedgerEvent};
 
 use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order};
 use crate::body::Body;
@@ -46,6 +46,7 @@ impl Command for CreatePayment {
             &order,
             LedgerEvent::Paid(payment_id.clone(), self.0.clone()),
         )?;
+        self.reject_overpayment(tx, &order, update.before())?;
         check_message_limit(tx, &order)?;
         let row = PaymentRow {
             tenant_id: tx.request.tenant_id.clone(),
@@ -89,6 +90,29 @@ fn reject_cancelled(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandErro
 }
 
 impl CreatePayment {
+    /// The ledger lets a payment exceed the total of an order that is being cancelled, because a
+    /// shop's edits no longer reach that order. An API client knows the total that it has sent.
+    fn reject_overpayment(
+        &self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+        before: &Ledger,
+    ) -> Result<(), CommandError> {
+        let Some(unpaid) = before.balance().payable() else {
+            return Ok(());
+        };
+        if self.0.amount <= unpaid || is_from_inbox(tx)? {
+            return Ok(());
+        }
+
+        let detail = format!(
+            "Only {} {} of the order's total is unpaid.",
+            unpaid.normalize(),
+            self.0.currency
+        );
+        Err(Problem::about_order(Code::Overpayment, detail, &order.order_id).into())
+    }
+
     /// Checked before the amount, so that a duplicate is not reported as an overpayment.
     fn reject_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
         let Some(reference) = &self.0.reference else {

@@ -133,7 +133,9 @@ impl Command for ResolveIssue {
             Some(order)
                 if matches!(resolution, IssueResolution::Close | IssueResolution::Accept) =>
             {
-                follow_decision(tx, order)?
+                // Closing may have added money to the order's row, so the row is read again.
+                let order = lock_order(tx, &order.order_id)?;
+                follow_decision(tx, &order)?
             }
             _ => false,
         };
@@ -153,8 +155,8 @@ impl Command for ResolveIssue {
     }
 }
 
-/// Closed issues are an input of the ledger: their money counts as booked, and stopped goods
-/// may ship. Returns whether a message was queued.
+/// Brings the order in line with its closed issues: its sums include the money that is now booked
+/// by hand, and stopped goods may ship. Returns whether a message was queued.
 fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandError> {
     let tenant_id = &tx.request.tenant_id;
     let stored = issues::of_order(tx.db, &OrderKey::of_issues(tenant_id, order))?;

@@ -21,7 +21,7 @@ pub(super) const SQLITE: EmbeddedMigrations = embed_migrations!("migrations/sqli
 const END_OF_BASELINE: &str = "20270108000101";
 
 /// The migrations of versions 0.1 and 0.2, for either database. The baseline has replaced them, but
-/// a database that is as old as version 0.3.0 still lists them.
+/// a database of version 0.3.0 lists them until the migration `booked_by_hand` is applied.
 pub(super) const REPLACED: [&str; 48] = [
     "20261130000001",
     "20261130000002",

@@ -111,6 +111,7 @@ diesel::table! {
         lowered_lines -> Nullable<Text>,
         payment_status -> Nullable<Text>,
         debt -> BigInt,
+        booked_by_hand -> Nullable<Text>,
     }
 }
 

@@ -1,7 +1,8 @@
 //! The part of an order's page that shows the shop and the ERP side by side.
 
 use askama::Template;
-use model::ledger::{Balance, ComparedLine, Comparison, DifferenceKind, DocumentKind, Ledger};
+use model::comparison::{ComparedLine, Comparison, DifferenceKind};
+use model::ledger::{Balance, DocumentKind, Ledger};
 use rust_decimal::Decimal;
 
 use super::badge;
@@ -14,6 +15,9 @@ use crate::order::verdicts::{self, Checking};
 use crate::store::audit_log::Decision;
 use crate::store::order::OrderRow;
 use crate::store::order_check::{Check, Verdict};
+
+/// Begins the [name of a payout](model::sale::payout_name).
+const PAYOUT: &str = "refund ";
 
 /// The last check of an order.
 #[derive(Template)]
@@ -138,25 +142,53 @@ impl CheckView {
             is_result: true,
             ..self.row("Net sale", self.balance.net_sale(), comparison.erp_net_sale)
         });
+        rows
+    }
+
+    /// Net paid on both sides, after the payments and refunds that explain how it has come about.
+    fn payments(&self, comparison: &Comparison) -> Vec<Row> {
+        let mut rows = Vec::new();
+
         for payment in &comparison.payments {
-            let payer = if payment.same_customer {
-                ""
+            // The comparison states payouts, too, as amounts above zero.
+            let (shop, erp) = if payment.name.starts_with(PAYOUT) {
+                (Decimal::ZERO - payment.shop, Decimal::ZERO - payment.erp)
             } else {
-                " (of another customer)"
+                (payment.shop, payment.erp)
             };
+
+            let mut row = self.row(&label_of_money(&payment.name), Some(shop), Some(erp));
+            if !payment.same_customer {
+                row.label.push_str(" (of another customer)");
+                row.differs = true;
+            }
+            rows.push(row);
+        }
+
+        for missing in &comparison.not_booked_yet {
             rows.push(Row {
-                differs: has(
-                    comparison,
-                    &[DifferenceKind::Payment, DifferenceKind::Payer],
-                    Some(&payment.name),
-                ),
+                erp: "not booked yet".to_owned(),
+                ..self.row(&label_of_money(&missing.name), Some(missing.amount), None)
+            });
+        }
+
+        for booking in &comparison.unassigned {
+            let label = format!("{} (names no order)", booking.number);
+            rows.push(self.row(&label, None, Some(booking.amount)));
+        }
+
+        if comparison.erp_net_paid.is_some() {
+            rows.push(Row {
+                differs: comparison.has(DifferenceKind::NetPaid),
+                is_result: true,
                 ..self.row(
-                    &format!("Payment {}{payer}", payment.name),
-                    Some(payment.shop),
-                    Some(payment.erp),
+                    "Net paid",
+                    comparison.shop_net_paid,
+                    comparison.erp_net_paid,
                 )
             });
         }
+
         rows
     }
 
@@ -172,17 +204,24 @@ impl CheckView {
             D::OutstandingReturn => {
                 Some("Goods have come back, and are neither refunded nor sent again.")
             }
-            D::Shortfall | D::Excess | D::NetSale | D::Payment | D::Payer => None,
+            D::LostShipment => Some("The ERP no longer has a shipment that it had reported."),
+            D::LostInvoice => Some("The ERP no longer has an invoice that it had posted."),
+            D::Payment => Some("A payment has another amount in the ERP."),
+            D::Payer => Some("Money is booked on another customer than the invoice."),
+            D::Shortfall | D::Excess | D::NetSale | D::NetPaid => None,
         };
-        comparison
+
+        let mut remarks: Vec<&str> = comparison
             .differences
             .iter()
             .filter_map(|difference| remark(difference.kind))
-            .collect()
+            .collect();
+        remarks.dedup();
+        remarks
     }
 
-    /// The two tables, each with its heading.
-    fn tables(&self, comparison: &Comparison) -> [(&'static str, Vec<Row>); 2] {
+    /// The tables, each with its heading.
+    fn tables(&self, comparison: &Comparison) -> [(&'static str, Vec<Row>); 3] {
         let goods = |line: &ComparedLine| Row {
             label: line.name.clone(),
             shop: quantities(&[(line.ordered, "ordered"), (line.credited, "credited")]),
@@ -193,15 +232,28 @@ impl CheckView {
             ]),
             differs: has(
                 comparison,
-                &[DifferenceKind::Shortfall, DifferenceKind::Excess],
+                &[
+                    DifferenceKind::Shortfall,
+                    DifferenceKind::Excess,
+                    DifferenceKind::LostShipment,
+                ],
                 Some(&line.name),
             ),
             is_result: false,
         };
         [
             ("Money", self.amounts(comparison)),
+            ("Payments", self.payments(comparison)),
             ("Goods", comparison.lines.iter().map(goods).collect()),
         ]
+    }
+}
+
+/// `Payment pi_1` or `Refund 117`, from the name in a comparison.
+fn label_of_money(name: &str) -> String {
+    match name.strip_prefix(PAYOUT) {
+        Some(refund_id) => format!("Refund {refund_id}"),
+        None => format!("Payment {name}"),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Bytes;
-use model::ledger::DifferenceKind;
+use model::comparison::DifferenceKind;
 
 use super::queries::{self, Entry};
 use super::request::DeskContext;
@@ -121,7 +121,11 @@ fn append_order(
     for difference in &comparison.differences {
         let is_money = matches!(
             difference.kind,
-            DifferenceKind::NetSale | DifferenceKind::Payment | DifferenceKind::Payer
+            DifferenceKind::NetSale
+                | DifferenceKind::NetPaid
+                | DifferenceKind::Payment
+                | DifferenceKind::Payer
+                | DifferenceKind::LostInvoice
         );
         let currency = if is_money { row.currency.as_str() } else { "" };
         let cells = [

@@ -162,15 +162,18 @@ fn classify(code: IssueCode) -> IssueClass {
         C::SaleMissing            => (Comparison, Accepts, Alert,         &[]),
         C::ReopenedInErp          => (Comparison, Accepts, Alert,         &[]),
         C::CancelledAfterShipping => (Comparison, Accepts, Alert,         &[ExplainsDifference]),
+        C::ShipmentMissing        => (Comparison, Accepts, Alert,         &[]),
         C::DeliveryDiffers        => (Comparison, Accepts, Alert,         &[]),
         C::ShortDelivery          => (Comparison, Accepts, FigureWarning, &[]),
         C::ExcessDelivery         => (Comparison, Accepts, FigureWarning, &[]),
+        C::InvoiceMissing         => (Comparison, Accepts, Alert,         &[]),
         C::NetSaleDiffers         => (Comparison, Accepts, FigureWarning, &[]),
         C::PaymentDiffers         => (Comparison, Accepts, FigureWarning, &[]),
 
         // The rest of the poll of the ERP
-        C::InvoicingIncomplete => (ErpPoll, Permanent, Alert, &[]),
-        C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert, &[QuotesError]),
+        C::InvoicingIncomplete => (ErpPoll, Permanent, Alert,         &[]),
+        C::PayoutStopped       => (ErpPoll, Permanent, RefundWarning, &[ExplainsDifference]),
+        C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert,         &[QuotesError]),
 
         // Stock
         C::StockUnknown  => (StockSync, Temporary, Alert, &[]),
@@ -321,9 +324,11 @@ mod tests {
                 IssueCode::SaleMissing,
                 IssueCode::ReopenedInErp,
                 IssueCode::CancelledAfterShipping,
+                IssueCode::ShipmentMissing,
                 IssueCode::DeliveryDiffers,
                 IssueCode::ShortDelivery,
                 IssueCode::ExcessDelivery,
+                IssueCode::InvoiceMissing,
                 IssueCode::NetSaleDiffers,
                 IssueCode::PaymentDiffers,
             ]

@@ -96,18 +96,24 @@ text_enum! {
         ReopenedInErp = "reopened_in_erp",
         /// The sale is cancelled in the ERP, and goods have left.
         CancelledAfterShipping = "cancelled_after_shipping",
+        /// The ERP no longer has a shipment that it has reported, and may ship those goods again.
+        ShipmentMissing = "shipment_missing",
         /// The ERP ships an order that has to wait, or holds back one that may ship.
         DeliveryDiffers = "delivery_differs",
         /// Goods are neither shipped, nor on an open delivery order, nor refunded.
         ShortDelivery = "short_delivery",
         /// The ERP ships goods that the order does not have.
         ExcessDelivery = "excess_delivery",
+        /// The ERP no longer has an invoice that it had posted.
+        InvoiceMissing = "invoice_missing",
         /// The ERP's invoices less its credit notes are not the order's net sale.
         NetSaleDiffers = "net_sale_differs",
-        /// A payment that the service has booked was changed in the ERP.
+        /// The money in the ERP is not the order's net paid, or is booked on another customer.
         PaymentDiffers = "payment_differs",
         /// Automatic invoicing has left an invoice or a credit note to staff.
         InvoicingIncomplete = "invoicing_incomplete",
+        /// The service has left the payout of a refund to staff.
+        PayoutStopped = "payout_stopped",
         /// A parcel or its tracking number could not be recorded.
         ParcelNotRecorded = "parcel_not_recorded",
         /// The stock sync has no figure for products whose stock the shop manages.

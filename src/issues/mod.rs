@@ -32,7 +32,7 @@ pub use list::IssueList;
 pub use of_inbox::{on_cancel_rejected, raise, replace};
 pub(crate) use rechecks::recheck_shop;
 pub use rechecks::{changed_orders, recheck, recheck_if};
-pub use resolution::{IssueResolution, acceptance, resolve};
+pub use resolution::{IssueResolution, acceptance, booked_by_closing, resolve};
 pub use stored::{IssueState, exists_for, of_order, orders_with};
 
 /// An entry of the list, from either source.

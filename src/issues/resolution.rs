@@ -6,13 +6,14 @@ use diesel::prelude::*;
 
 use super::rechecks::evaluate_again;
 use super::stored::{IssueRow, is_open, open_rows_of_order, rows_of_order, to_json};
-use super::{IssueCode, IssueState, Params};
+use super::{Issue, IssueCode, IssueState, Params};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::store::audit_log::{self, Decision};
 use crate::store::order::OrderRow;
+use crate::store::order::booked_by_hand::{self, ManualBooking, ManualKind};
 use crate::store::shop::events::{self, Source};
 use crate::store::shop::{OrderKey, snapshots};
 
@@ -30,7 +31,7 @@ pub enum IssueResolution {
 }
 
 /// Applies an operator's decision to the entry that `issue_id` represents, inside the caller's
-/// transaction. A closed issue is remembered for at least `retention`.
+/// transaction. The order must be locked. A closed issue is remembered for at least `retention`.
 ///
 /// Returns `false` if that issue is not open, or if the decision finds nothing to close.
 pub fn resolve(
@@ -129,8 +130,8 @@ fn close_issues_of_order(
     Ok(has_closed_any)
 }
 
-/// Closes one issue, which expires at `forget_at` unless its code is permanent. Returns `false` if
-/// the issue was not open any more.
+/// Closes one issue, which expires at `forget_at` unless its code is permanent, and stores the
+/// money that is thereby booked by hand. Returns `false` if the issue was not open any more.
 fn close(db: &mut Db, row: &IssueRow, forget_at: Timestamp) -> Result<bool, DbError> {
     // Closing an internal error discards its webhook event, which may never succeed. The event of
     // a revoked key stays pending, because it will succeed with a new key.
@@ -145,8 +146,11 @@ fn close(db: &mut Db, row: &IssueRow, forget_at: Timestamp) -> Result<bool, DbEr
         Some(forget_at)
     };
 
+    let issue = row.issue()?;
+    let booking = booked_by_closing(&issue);
+
     // A closed issue may be kept for ever, so it loses everything that could name the customer.
-    let params = only_money(row.issue()?.params);
+    let params = only_amount(issue.params);
     let values = (
         issues::state.eq(IssueState::Closed),
         issues::params.eq(to_json(&params)),
@@ -157,17 +161,49 @@ fn close(db: &mut Db, row: &IssueRow, forget_at: Timestamp) -> Result<bool, DbEr
     let open_row = issues::table
         .find((&row.tenant_id, &row.issue_id))
         .filter(is_open());
-    let updated = on_db!(db, conn => diesel::update(open_row).set(values).execute(conn))?;
-    Ok(updated == 1)
+    let updated = on_db!(&mut *db, conn => diesel::update(open_row).set(values).execute(conn))?;
+    if updated == 0 {
+        return Ok(false);
+    }
+
+    if let (Some(booking), Some(key)) = (booking, row.order_key()) {
+        booked_by_hand::add(db, &key, booking)?;
+    }
+    Ok(true)
 }
 
-/// Drops all parameters except those that the ledger needs to count money as booked by hand.
-fn only_money(params: Params) -> Params {
+/// What an operator says to have booked in the ERP by closing this issue. `None` for an issue that
+/// leaves no payment or refund to the operator.
+#[must_use]
+pub fn booked_by_closing(issue: &Issue) -> Option<ManualBooking> {
+    let Issue { code, params, .. } = issue;
+
+    let kind = if code.is_unrecorded_payment() {
+        ManualKind::Payment
+    } else if code.is_unrecorded_refund() && params.before_payment {
+        ManualKind::RefundBeforePayment
+    } else if code.is_unrecorded_refund() {
+        ManualKind::Refund
+    } else if *code == IssueCode::RefundDeleted {
+        ManualKind::RefundDeletion
+    } else {
+        return None;
+    };
+
+    Some(ManualBooking {
+        kind,
+        subject: issue.subject.clone(),
+        amount: params.amount.clone(),
+        currency: params.currency.clone(),
+        paid_at: params.paid_at,
+    })
+}
+
+/// Drops all parameters except the amount, which says what the operator has decided about.
+fn only_amount(params: Params) -> Params {
     Params {
         amount: params.amount,
         currency: params.currency,
-        paid_at: params.paid_at,
-        before_payment: params.before_payment,
         ..Params::default()
     }
 }

@@ -1,8 +1,8 @@
 //! The table `issues`: what needs an operator about a shop or an order.
 //!
 //! The service raises an issue by inserting a row, and deletes the row when the cause is gone. An
-//! operator can close the issue instead. A closed issue is never reopened, and the service treats
-//! it as a fact: for example, the inbox does not send a refund whose issue is closed.
+//! operator can close the issue instead. A closed issue is never reopened, so it keeps the same
+//! cause from being listed again. Money that is booked by closing an issue is stored with the order.
 
 use diesel::dsl::{exists, sql};
 use diesel::expression::SqlLiteral;

@@ -298,6 +298,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The sale is cancelled in the ERP, but goods have been shipped.",
             "Refund in the shop what the customer does not keep.",
         ),
+        C::ShipmentMissing => (
+            "The ERP had shipped {value}, and no longer shows that. Was it restored from a backup?",
+            "Do not send those goods again. Mark them as shipped on the delivery in the ERP.",
+        ),
         C::DeliveryDiffers => ("", ""),
         C::ShortDelivery => (
             "The ERP has not shipped {value}, and has no delivery for it.",
@@ -307,9 +311,17 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The ERP delivers {value} more than the customer is to get.",
             "",
         ),
+        C::InvoiceMissing => (
+            "The ERP had posted the invoice {value}, and no longer has it. Was it restored from a \
+             backup?",
+            "The customer may have that invoice, so the service makes no new one. Invoice the sale \
+             in the ERP with the same number and date, and do not send it. If that number is \
+             taken, use the next one.",
+        ),
         C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
-        C::PaymentDiffers => ("A payment in the ERP differs from the order.", ""),
+        C::PaymentDiffers => ("The payments in the ERP differ from the order.", ""),
         C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
+        C::PayoutStopped => ("A refund is not booked as paid out.", ""),
         C::ParcelNotRecorded => (
             "The parcel {value} did not reach the shop.",
             "Enter it in the shop by hand.",

@@ -1,27 +1,31 @@
 //! Decides when the ERP is asked to do an order's bookkeeping: its invoices, credit notes and
 //! payouts.
 //!
-//! The trigger is the comparison with the ERP, and not an event of the order. Whenever the figures
-//! of either side have changed, one message lets the connector book what is missing. So the service
-//! follows what staff do in the ERP in the same way as what happens in the shop.
+//! The trigger is the comparison with the ERP, and not an event of the order. The poll asks
+//! [`next_booking`] about the sale that it has just compared. If a step is missing, one message
+//! lets the connector book it, and all that follows. So the service follows what staff do in the
+//! ERP in the same way as what happens in the shop.
 
 use diesel::prelude::*;
 use model::body::Body;
-use model::ledger::{Books, Comparison, DocumentKind, Ledger};
+use model::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
+use model::comparison::Comparison;
+use model::ledger::{DocumentKind, Ledger};
+use model::sale::{MoneyOrigin, Sale, payout_name};
+use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
-use super::lifecycle;
-use crate::connectors::bookkeeping::{Bookkeeping, BookkeepingRequest, has_shipped};
+use super::differences::format_money;
+use super::lifecycle::Sender;
+use crate::connectors::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use crate::connectors::{Content, MessageType, Notice};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::idempotency::{Retention, operation};
-use crate::issues::{Issue, IssueCode, IssueList};
-use crate::outbox::{Cause, Kind, State, enqueue_notice};
-use crate::store::connection::Destination;
+use crate::issues::{Issue, IssueCode};
+use crate::outbox::{Kind, State};
 use crate::store::order::OrderRow;
-use crate::store::order_check::Verdict;
 use crate::store::{payment, refund, shipment};
 use crate::{json, on_db};
 
@@ -56,130 +60,292 @@ pub struct RecordedRefund {
     pub is_of_shop: bool,
 }
 
-/// Which of an order's bookings the service is responsible for now. `None` if there are none, or if
-/// the ERP has reported no books. This function has no I/O and no clock.
+impl RecordingTimes {
+    /// Loads when the order and its refunds were recorded.
+    pub fn load(
+        db: &mut Db,
+        tenant_id: &TenantId,
+        order: &OrderRow,
+    ) -> Result<RecordingTimes, DbError> {
+        let shipped_at = RecordingTimes::shipped_at(db, tenant_id, order)?;
+        let payments = payment::of_order(db, tenant_id, &order.order_id)?;
+        let first_payment = payments.iter().min_by_key(|payment| payment.created_at);
+        let paid_at = first_payment.map(|payment| payment.created_at);
+
+        let mut refunds = Vec::new();
+        for refund in refund::of_order(db, tenant_id, &order.order_id)? {
+            // The desk gives a refund no external id, and records neither orders nor first
+            // payments. So any of these three facts shows that the refund came from the shop.
+            let has_external_id = refund.external_refund_id.is_some();
+            let is_from_client_of_order = refund.client_id == order.client_id;
+            let is_from_client_of_payment =
+                first_payment.is_some_and(|payment| payment.client_id == refund.client_id);
+
+            refunds.push(RecordedRefund {
+                id: refund.refund_id,
+                at: refund.created_at,
+                is_of_shop: has_external_id || is_from_client_of_order || is_from_client_of_payment,
+            });
+        }
+
+        Ok(RecordingTimes {
+            order_at: shipped_at.or(paid_at).unwrap_or(order.created_at),
+            refunds,
+        })
+    }
+
+    /// When the order's last shipment of ordered goods was recorded. `None` if nothing has shipped.
+    fn shipped_at(
+        db: &mut Db,
+        tenant_id: &TenantId,
+        order: &OrderRow,
+    ) -> Result<Option<Timestamp>, DbError> {
+        let rows = shipment::of_orders(db, tenant_id, &[&order.order_id])?;
+        let shipments = shipment::read(&rows)?;
+
+        // A shipment that only replaces lost or broken goods lists no items, and does not count.
+        let last_with_items = rows
+            .iter()
+            .zip(shipments)
+            .filter(|(_, shipment)| !shipment.items.is_empty())
+            .map(|(row, _)| row.created_at)
+            .max();
+
+        // If the order's lines have no ids, no shipment lists items. The first one counts then.
+        let first = rows.iter().map(|row| row.created_at).min();
+        Ok(last_with_items.or(first))
+    }
+}
+
+/// Which of an order's bookings the service is responsible for now. This function has no I/O and no
+/// clock.
+///
+/// `last` is the order's newest comparison. Before a step is booked, that must be the comparison
+/// with this very `sale`, because it says whether a posted invoice has vanished.
 #[must_use]
-pub fn plan(
-    options: Bookkeeping,
+pub fn options(
+    bookkeeping: Bookkeeping,
     recorded: &RecordingTimes,
     ledger: &Ledger,
-    comparison: &Comparison,
-) -> Option<BookkeepingRequest> {
-    let books = comparison.books.as_ref()?;
-    let is_invoiced = has_posted(books, DocumentKind::Invoice);
-    let is_invoice_due = options.is_invoice_due(ledger);
+    sale: &Sale,
+    last: Option<&Comparison>,
+) -> BookingOptions {
+    let is_invoiced = has_posted_invoice(sale);
+    let is_invoice_due = bookkeeping.is_invoice_due(ledger);
 
     // An invoice that staff have posted before it was due still has to be matched with the payment.
     let is_invoiced_and_has_payment = is_invoiced && !ledger.paid().is_zero();
-    let invoices =
-        options.invoices_at(recorded.order_at) && (is_invoice_due || is_invoiced_and_has_payment);
+
+    // The customer has the invoice that the ERP has lost, and must not get a second one.
+    let has_lost_invoice = last.is_some_and(|last| !last.lost_invoices.is_empty());
+
+    let invoices = bookkeeping.invoices_at(recorded.order_at)
+        && (is_invoice_due || is_invoiced_and_has_payment)
+        && !has_lost_invoice;
 
     // A credit note needs a posted invoice, and a payout needs a payment that the service has
     // booked.
-    let has_booked_payment = !comparison.payments.is_empty();
+    let has_booked_payment = has_booked_payment(sale, last);
     let mut credit_notes = Vec::new();
     let mut payouts = Vec::new();
     for refund in &recorded.refunds {
-        if is_invoiced && options.invoices_at(refund.at) {
+        if is_invoiced && bookkeeping.invoices_at(refund.at) {
             credit_notes.push(refund.id.clone());
         }
-        if has_booked_payment && refund.is_of_shop && options.pays_out_at(refund.at) {
+        if has_booked_payment && refund.is_of_shop && bookkeeping.pays_out_at(refund.at) {
             payouts.push(refund.id.clone());
         }
     }
 
-    if !invoices && credit_notes.is_empty() && payouts.is_empty() {
-        return None;
-    }
-
-    // The digest makes this request differ from the previous one whenever a figure has changed.
-    let digest = Sha256::digest(format!(
-        "{is_invoice_due} {} {}",
-        ledger.fulfilment(),
-        comparison.to_json()
-    ));
-    Some(BookkeepingRequest {
+    BookingOptions {
         invoices,
+        is_invoice_due,
+        // Only the connector knows this. It never decides whether a step is missing, because the
+        // draft that gets a rounding line is posted next.
+        adds_rounding: false,
+        matches: invoices || !credit_notes.is_empty() || !payouts.is_empty(),
         credit_notes,
         payouts,
-        figures: hex::encode(&digest[..16]),
-    })
+    }
 }
 
-/// The issue of the invoicing that is left for staff, after the ERP has booked what it can of
-/// `request`. `None` if the invoicing is complete, not due yet, or not the service's task.
+fn has_posted_invoice(sale: &Sale) -> bool {
+    let mut documents = sale.books.iter().flat_map(|books| &books.documents);
+    documents.any(|document| document.kind == DocumentKind::Invoice && document.is_posted())
+}
+
+/// Whether the service has booked a payment of the order, even if the ERP no longer has it.
+fn has_booked_payment(sale: &Sale, last: Option<&Comparison>) -> bool {
+    let mut bookings = sale.money.iter().flat_map(|money| &money.bookings);
+
+    bookings.any(|booking| matches!(booking.origin, MoneyOrigin::Payment { .. }))
+        || last.is_some_and(|last| !last.payments.is_empty())
+}
+
+/// The message that asks the ERP for the missing `step`, and for all that follows it. Two requests
+/// are equal only if neither the step nor a figure has changed between them.
 #[must_use]
-pub fn left_undone(
-    options: Bookkeeping,
-    request: &BookkeepingRequest,
-    ledger: &Ledger,
-    books: &Books,
-) -> Option<Issue> {
-    if !request.invoices || !options.is_invoice_due(ledger) {
-        return None;
+pub fn request(
+    options: &BookingOptions,
+    step: &Booking,
+    sale: &Sale,
+    comparison: &Comparison,
+) -> BookkeepingRequest {
+    // Unassigned money is left out, because it changes with the bookings of other orders.
+    let money = sale.money.as_ref();
+    let own_money = money.map(|money| (&money.bookings, &money.open_items));
+    let figures = format!("{step:?} {own_money:?} {}", comparison.to_json());
+
+    BookkeepingRequest {
+        invoices: options.invoices,
+        credit_notes: options.credit_notes.clone(),
+        payouts: options.payouts.clone(),
+        figures: digest(&figures),
+    }
+}
+
+fn digest(text: &str) -> String {
+    hex::encode(&Sha256::digest(text)[..16])
+}
+
+/// The issues that tell staff what the service has left to them: at most one about the documents,
+/// and one about the payouts.
+#[must_use]
+pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue> {
+    let mut issues = Vec::new();
+    let mut stopped_payouts = Vec::new();
+    let mut about_payouts = Vec::new();
+
+    for obstacle in obstacles {
+        let advice = advice(obstacle, ledger, sale);
+        match obstacle {
+            Obstacle::PossiblyPaidOut {
+                refund_id, amount, ..
+            }
+            | Obstacle::NoJournalCovers { refund_id, amount } => {
+                stopped_payouts.push(format!("{refund_id} {}", amount.normalize()));
+                about_payouts.push(advice);
+            }
+            Obstacle::DraftInvoice
+            | Obstacle::PartlyInvoiced
+            | Obstacle::NotInvoiced
+            | Obstacle::DraftCreditNote => {
+                issues.push(Issue::new(IssueCode::InvoicingIncomplete).detail(&advice));
+            }
+        }
     }
 
-    // What staff have reversed on purpose does not count as missing. The comparison reports that.
-    let not_invoiced = books.to_invoice - books.reversed;
-    let lacks_invoice = not_invoiced.abs() > books.tolerance(ledger.order().minor_digits());
-    let has_posted_invoice = has_posted(books, DocumentKind::Invoice);
+    // The payouts are the subject, so closing the issue does not hide a later one. The detail names
+    // the first payout, and moves on to the next when staff have dealt with that one.
+    if let Some(advice) = about_payouts.first() {
+        let subject = digest(&stopped_payouts.join("\n"));
+        let issue = Issue::new(IssueCode::PayoutStopped).subject(&subject);
+        issues.push(issue.detail(advice));
+    }
 
-    let detail = if has_draft(books, DocumentKind::Invoice) {
-        "Its invoice is a draft that does not give the net sale, or that staff are working on. \
-         Correct and post it."
-    } else if lacks_invoice && has_posted_invoice {
-        "It is no longer invoiced in full. If the shop has deleted a refund, reverse its credit \
-         note. Otherwise invoice the rest in the ERP."
-    } else if lacks_invoice && has_shipped(ledger) {
-        "It has shipped, and its sale has no invoice. If staff have written one apart from the \
-         sale, accept this. Otherwise check the delivered quantities, and invoice it in the ERP."
-    } else if has_draft(books, DocumentKind::CreditNote) && has_posted_invoice {
-        "A credit note that staff have made or reset is still a draft. Post or cancel it."
-    } else {
-        return None;
+    issues
+}
+
+/// Says what an obstacle is, and what staff are to do about it.
+fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
+    let advice = match obstacle {
+        Obstacle::DraftInvoice => {
+            "Its invoice is a draft that does not give the net sale, or that staff are working on. \
+             Correct and post it."
+        }
+        Obstacle::PartlyInvoiced => {
+            "It is no longer invoiced in full. If the shop has deleted a refund, reverse its \
+             credit note. Otherwise invoice the rest in the ERP."
+        }
+        Obstacle::NotInvoiced => {
+            "It has shipped, and its sale has no invoice. If staff have written one apart from the \
+             sale, accept this. Otherwise check the delivered quantities, and invoice it in the \
+             ERP."
+        }
+        Obstacle::DraftCreditNote => {
+            "A credit note that staff have made or reset is still a draft. Post or cancel it."
+        }
+        Obstacle::PossiblyPaidOut {
+            amount, bookings, ..
+        } => {
+            return format!(
+                "The customer has got {} back, and staff may have booked that already as {}. If \
+                 that is this refund, match it with the order's open credit note or payment, or \
+                 give it the sale's number as its memo. If not, match it with what it belongs to, \
+                 and the service then books the refund.",
+                format_money(*amount, ledger),
+                bookings.join(", "),
+            );
+        }
+        Obstacle::NoJournalCovers { refund_id, amount } => {
+            return format!(
+                "The refund is more than is left in the journal of the order's payment. {}",
+                pay_out_by_hand(refund_id, *amount, ledger, sale),
+            );
+        }
     };
 
-    Some(Issue::new(IssueCode::InvoicingIncomplete).detail(detail))
+    advice.to_owned()
 }
 
-/// Whether the books have a posted document of this kind.
-fn has_posted(books: &Books, kind: DocumentKind) -> bool {
-    let mut documents = books.documents.iter();
-    documents.any(|document| document.kind == kind && document.posted)
+/// Tells staff how to book a payout so that the service recognises it.
+fn pay_out_by_hand(refund_id: &str, amount: Decimal, ledger: &Ledger, sale: &Sale) -> String {
+    let number = sale.number.as_deref().unwrap_or_default();
+    let name = ledger.refund(refund_id).map(payout_name);
+    let memo = format!("{number} {}", name.unwrap_or_default());
+
+    format!(
+        "Book an outgoing payment of {} to the customer, in the journal that the money has left, \
+         with the memo '{}'.",
+        format_money(amount, ledger),
+        memo.trim(),
+    )
 }
 
-/// Whether the books have a draft of this kind.
-fn has_draft(books: &Books, kind: DocumentKind) -> bool {
-    let mut documents = books.documents.iter();
-    documents.any(|document| document.kind == kind && !document.posted)
+/// The issue of a step that is still missing, although the ERP has been asked for it with the same
+/// figures. An operator may have given that request up, or staff may have undone the step.
+#[must_use]
+pub fn issue_of_missing_step(step: &Booking, ledger: &Ledger, sale: &Sale) -> Issue {
+    let (code, advice) = match step {
+        Booking::CreateInvoice => (
+            IssueCode::InvoicingIncomplete,
+            "Invoice the sale in the ERP.".to_owned(),
+        ),
+        Booking::AddRounding { .. } | Booking::Post { .. } => (
+            IssueCode::InvoicingIncomplete,
+            "Post the draft invoice or credit note in the ERP.".to_owned(),
+        ),
+        Booking::Match(_) => (
+            IssueCode::InvoicingIncomplete,
+            "Match the order's open invoices, credit notes and payments in the ERP.".to_owned(),
+        ),
+        Booking::PayOut(payout) => (
+            IssueCode::PayoutStopped,
+            pay_out_by_hand(&payout.refund_id, payout.amount, ledger, sale),
+        ),
+    };
+
+    // The step is the subject, so an issue that an operator has closed earlier does not hide it.
+    let detail = format!("The service has tried once, and does not try again. {advice}");
+    Issue::new(code)
+        .subject(&digest(&format!("{step:?}")))
+        .detail(&detail)
 }
 
 /// Where the bookkeeping of an order stands.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BookkeepingProgress {
     /// A request has just been queued.
     Queued,
-    /// An earlier message to the ERP has yet to end.
+    /// An earlier message to the ERP has yet to end, or the order has just changed.
     Waiting,
-    /// The service has nothing more to book. The issue, if any, says what is left for staff.
-    Done(Option<Box<Issue>>),
+    /// The service has nothing more to book. These issues say what is left for staff.
+    Done(Vec<Issue>),
 }
 
 impl BookkeepingProgress {
-    /// Raises or ends the issue of incomplete invoicing. While the bookkeeping is still under way,
-    /// that issue stays as it is.
-    pub fn review(&self, issues: &mut IssueList, verdict: Verdict) {
-        let BookkeepingProgress::Done(left_for_staff) = self else {
-            return;
-        };
-
-        let issue = match verdict {
-            Verdict::Agrees | Verdict::Accepted => left_for_staff.as_deref().cloned(),
-            // A difference or a dead letter is why invoicing is incomplete, and has its own issue.
-            Verdict::Differs | Verdict::NotChecked => None,
-        };
-        issues.set(IssueCode::InvoicingIncomplete, issue);
-    }
+    /// Nothing is missing, or the service does no bookkeeping for the order.
+    pub const COMPLETE: BookkeepingProgress = BookkeepingProgress::Done(Vec::new());
 }
 
 /// A locked order that has just been compared with its sale.
@@ -191,104 +357,124 @@ pub struct ComparedOrder<'a> {
     pub order: &'a OrderRow,
     /// The order's ledger.
     pub ledger: &'a Ledger,
+    /// The order's sale.
+    pub sale: &'a Sale,
     /// The result of the comparison.
     pub comparison: &'a Comparison,
 }
 
 impl ComparedOrder<'_> {
-    /// Queues a bookkeeping request for the ERP, if the service has something to book and has not
+    /// Queues a bookkeeping request for the ERP, if a step is missing and the service has not
     /// already asked for it with the same figures.
     pub fn queue_bookkeeping(
         self,
         db: &mut Db,
-        options: Bookkeeping,
+        options: &BookingOptions,
         retention: Retention,
     ) -> Result<BookkeepingProgress, DbError> {
-        const NOTHING_TO_DO: BookkeepingProgress = BookkeepingProgress::Done(None);
-
-        if options.is_off() {
-            return Ok(NOTHING_TO_DO);
-        }
-        let Some(books) = &self.comparison.books else {
-            return Ok(NOTHING_TO_DO);
-        };
-
-        let recorded = self.recording_times(db)?;
-        let Some(request) = plan(options, &recorded, self.ledger, self.comparison) else {
-            return Ok(NOTHING_TO_DO);
-        };
-
-        // An open message may still change the sale, and with it the figures.
-        if self.waits_for_message(db)? {
+        // An open message may still change the sale, and with it the figures. A request that has
+        // failed does not count, because it is replaced or withdrawn below.
+        let open_messages = self.open_messages(db)?;
+        let failed_request = (BOOKKEEPING, State::DeadLetter);
+        if open_messages.iter().any(|open| *open != failed_request) {
             return Ok(BookkeepingProgress::Waiting);
         }
+        let has_failed_request = !open_messages.is_empty();
 
-        // The same request would book nothing new, so whatever is still missing needs staff.
-        let last_request = self.last_request(db)?;
-        if last_request.as_ref() == Some(&request) {
-            let issue = left_undone(options, &request, self.ledger, books);
-            return Ok(BookkeepingProgress::Done(issue.map(Box::new)));
+        let left_for_staff = match next_booking(self.ledger, self.sale, options) {
+            NextBooking::Book(step) => return self.ask_once(db, options, &step, retention),
+            NextBooking::Stop(obstacles) => issues(&obstacles, self.ledger, self.sale),
+            NextBooking::Done => Vec::new(),
+        };
+
+        // Staff have booked what the ERP had rejected, or it is no longer the service's to book.
+        if has_failed_request {
+            let now = db.now()?;
+            self.withdraw_failed_requests(db, retention, now)?;
         }
 
-        // The new request replaces any that has failed, and gets an operation of its own.
+        Ok(BookkeepingProgress::Done(left_for_staff))
+    }
+
+    /// Queues the request for a missing step, unless the same request was the last message.
+    fn ask_once(
+        self,
+        db: &mut Db,
+        options: &BookingOptions,
+        step: &Booking,
+        retention: Retention,
+    ) -> Result<BookkeepingProgress, DbError> {
+        let request = request(options, step, self.sale, self.comparison);
+
+        // The same request would end in the same way, so the step needs staff.
+        if let Some((last_request, state)) = self.last_request(db)?
+            && last_request == request
+        {
+            // A dead letter is an issue already, and has the ERP's reason.
+            if state == State::DeadLetter {
+                return Ok(BookkeepingProgress::COMPLETE);
+            }
+
+            let issue = issue_of_missing_step(step, self.ledger, self.sale);
+            return Ok(BookkeepingProgress::Done(vec![issue]));
+        }
+
+        // The new request replaces any that has failed.
         let now = db.now()?;
         self.withdraw_failed_requests(db, retention, now)?;
 
-        let operation_id = lifecycle::new_operation_id();
-        let trace_id = uuid::Uuid::new_v4().simple().to_string();
-        let cause = Cause {
+        let notice = Notice::BookkeepingDue(&request);
+        let sender = Sender {
             tenant_id: self.tenant_id,
-            operation_id: &operation_id,
-            trace_id: &trace_id,
-            now,
-            has_erp: true,
+            client_id: "erp/poll",
+            command: COMMAND,
+            trace_id: &uuid::Uuid::new_v4().simple().to_string(),
         };
-        let is_queued = enqueue_notice(db, cause, self.order, Notice::BookkeepingDue(&request))?;
-        if !is_queued {
-            return Ok(NOTHING_TO_DO);
+        if sender.enqueue(db, self.order, notice)?.is_none() {
+            return Ok(BookkeepingProgress::COMPLETE);
         }
 
-        lifecycle::begin_command(db, cause, COMMAND, &self.order.order_id, "erp/poll")?;
         Ok(BookkeepingProgress::Queued)
     }
 
-    /// Whether the order has an open message to the ERP. A bookkeeping request that has become a
-    /// dead letter does not count, because a new request replaces it.
-    fn waits_for_message(self, db: &mut Db) -> Result<bool, DbError> {
-        let is_failed_request = outbox::kind
-            .eq(BOOKKEEPING)
-            .and(outbox::state.eq(State::DeadLetter));
-        let open_messages: i64 = on_db!(db, conn => outbox::table
+    /// The kind and the state of each of the order's open messages to the ERP.
+    fn open_messages(self, db: &mut Db) -> Result<Vec<(Kind, State)>, DbError> {
+        Ok(on_db!(db, conn => outbox::table
             .filter(outbox::tenant_id.eq(self.tenant_id))
             .filter(outbox::order_id.eq(&self.order.order_id))
-            .filter(outbox::destination.eq_any(Destination::Erp.sharing()))
+            .filter(outbox::kind.eq_any(MessageType::TEXTS))
             .filter(outbox::state.eq_any(State::open()))
-            .filter(diesel::dsl::not(is_failed_request))
-            .count()
-            .get_result(conn))?;
-
-        Ok(open_messages > 0)
+            .select((outbox::kind, outbox::state))
+            .load(conn))?)
     }
 
-    /// The order's newest bookkeeping request in the outbox, whatever has become of it. `None` if
-    /// there is none, or if its payload cannot be read.
-    fn last_request(self, db: &mut Db) -> Result<Option<BookkeepingRequest>, DbError> {
-        let payload: Option<String> = on_db!(db, conn => outbox::table
+    /// The order's newest message to the ERP with its state, if that is a bookkeeping request which
+    /// has not been withdrawn.
+    ///
+    /// An older request does not count. After a restore of the ERP, a refund that is sent again
+    /// leads to the same figures as the first time, and its credit note has to be posted again.
+    fn last_request(self, db: &mut Db) -> Result<Option<(BookkeepingRequest, State)>, DbError> {
+        let newest: Option<(String, State)> = on_db!(db, conn => outbox::table
             .filter(outbox::tenant_id.eq(self.tenant_id))
             .filter(outbox::order_id.eq(&self.order.order_id))
-            .filter(outbox::kind.eq(BOOKKEEPING))
+            .filter(outbox::kind.eq_any(MessageType::TEXTS))
             .order((outbox::position.desc(), outbox::message_id.desc()))
-            .select(outbox::payload)
+            .select((outbox::payload, outbox::state))
             .first(conn)
             .optional())?;
 
-        let Some(payload) = payload else {
+        let Some((payload, state)) = newest else {
             return Ok(None);
         };
+        if state == State::Withdrawn {
+            return Ok(None);
+        }
         let Ok(payload) = json::parse(payload.as_bytes()) else {
             return Ok(None);
         };
-        Ok(Content::read(&payload).bookkeeping)
+
+        let request = Content::read(&payload).bookkeeping;
+        Ok(request.map(|request| (request, state)))
     }
 
     /// Withdraws the order's bookkeeping requests that are dead letters, and completes their
@@ -316,53 +502,5 @@ impl ComparedOrder<'_> {
             retention,
             now,
         )
-    }
-
-    /// Loads when the order and its refunds were recorded.
-    fn recording_times(self, db: &mut Db) -> Result<RecordingTimes, DbError> {
-        let order = self.order;
-        let shipped_at = self.shipped_at(db)?;
-        let payments = payment::of_order(db, self.tenant_id, &order.order_id)?;
-        let first_payment = payments.iter().min_by_key(|payment| payment.created_at);
-        let paid_at = first_payment.map(|payment| payment.created_at);
-
-        let mut refunds = Vec::new();
-        for refund in refund::of_order(db, self.tenant_id, &order.order_id)? {
-            // The desk gives a refund no external id, and records neither orders nor first
-            // payments. So any of these three facts shows that the refund came from the shop.
-            let has_external_id = refund.external_refund_id.is_some();
-            let is_from_client_of_order = refund.client_id == order.client_id;
-            let is_from_client_of_payment =
-                first_payment.is_some_and(|payment| payment.client_id == refund.client_id);
-
-            refunds.push(RecordedRefund {
-                id: refund.refund_id,
-                at: refund.created_at,
-                is_of_shop: has_external_id || is_from_client_of_order || is_from_client_of_payment,
-            });
-        }
-
-        Ok(RecordingTimes {
-            order_at: shipped_at.or(paid_at).unwrap_or(order.created_at),
-            refunds,
-        })
-    }
-
-    /// When the order's last shipment of ordered goods was recorded. `None` if nothing has shipped.
-    fn shipped_at(self, db: &mut Db) -> Result<Option<Timestamp>, DbError> {
-        let rows = shipment::of_orders(db, self.tenant_id, &[&self.order.order_id])?;
-        let shipments = shipment::read(&rows)?;
-
-        // A shipment that only replaces lost or broken goods lists no items, and does not count.
-        let last_with_items = rows
-            .iter()
-            .zip(shipments)
-            .filter(|(_, shipment)| !shipment.items.is_empty())
-            .map(|(row, _)| row.created_at)
-            .max();
-
-        // If the order's lines have no ids, no shipment lists items. The first one counts then.
-        let first = rows.iter().map(|row| row.created_at).min();
-        Ok(last_with_items.or(first))
     }
 }

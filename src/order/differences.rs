@@ -4,10 +4,12 @@
 //! The *gap* of a difference is the ERP's figure less the shop's. If the net sale is 100 in the
 //! shop and 90 in the ERP, the gap is -10.
 
-use model::ledger::{Books, Comparison, Difference, DifferenceKind, DocumentKind, Ledger, Stop};
+use model::comparison::{Comparison, Difference, DifferenceKind};
+use model::ledger::{Books, DocumentKind, Ledger, Stop};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
+use super::bookkeeping::BookkeepingProgress;
 use super::decision;
 use crate::connectors::Capabilities;
 use crate::issues::{Issue, IssueCode, IssueList, IssueState};
@@ -20,6 +22,9 @@ const SUBJECT_PREFIX: &str = "gap:";
 /// An issue states the figures of at most this many differences.
 const MAX_STATED_DIFFERENCES: usize = 5;
 
+/// An issue names at most this many unassigned bookings, which leaves room for its advice.
+const MAX_STATED_BOOKINGS: usize = 3;
+
 /// Raises and ends an order's issues after a comparison, and returns the order's verdict.
 ///
 /// One cause gets one issue. A difference is therefore not reported while another open issue or a
@@ -30,7 +35,11 @@ pub fn review(
     ledger: &Ledger,
     erp: Capabilities,
     has_dead_letter: bool,
+    bookkeeping: &BookkeepingProgress,
 ) -> Verdict {
+    // A stopped payout comes first, because it explains a difference in net paid.
+    review_bookkeeping(issues, bookkeeping, IssueCode::PayoutStopped);
+
     // If the money was compared and nothing differs, staff have made any rejected change by hand.
     let has_books = comparison.books.is_some();
     let money_was_compared = has_books && comparison.shop_net_sale.is_some();
@@ -49,6 +58,13 @@ pub fn review(
         && ledger.state().is_cancelled()
         && issues.has_open(&[IssueCode::PaidNotRefunded]);
 
+    // A payout that the ERP lacks may be on its way, so only the next check can judge net paid.
+    let is_booking = !matches!(bookkeeping, BookkeepingProgress::Done(_));
+    let money_differs = found
+        .iter()
+        .any(|issue| issue.code == IssueCode::PaymentDiffers);
+    let awaits_payout = is_booking && money_differs;
+
     for code in IssueCode::matching(IssueCode::is_of_comparison) {
         let Some(issue) = found.iter().find(|issue| issue.code == code) else {
             issues.set(code, None);
@@ -64,7 +80,14 @@ pub fn review(
             continue;
         }
 
-        if !was_accepted_in_version_0_2(issues, issue) {
+        if awaits_payout && code == IssueCode::PaymentDiffers {
+            continue;
+        }
+
+        let was_accepted = was_accepted_in_version_0_2(issues, issue)
+            || (code == IssueCode::PaymentDiffers
+                && was_accepted_in_version_0_3(issues, comparison));
+        if !was_accepted {
             issues.set(code, Some(issue.clone()));
         }
     }
@@ -74,15 +97,34 @@ pub fn review(
     let has_open_difference = issues.has_open(&IssueCode::matching(IssueCode::is_difference));
     let has_open_explanation =
         issues.has_open(&IssueCode::matching(IssueCode::explains_difference));
-    if has_open_difference || has_open_explanation || awaits_refund {
+
+    let verdict = if has_open_difference || has_open_explanation || awaits_refund {
         Verdict::Differs
-    } else if has_dead_letter {
+    } else if has_dead_letter || awaits_payout {
         Verdict::NotChecked
     } else if comparison.differences.is_empty() {
         Verdict::Agrees
     } else {
         // There are differences, and an operator has closed their issues.
         Verdict::Accepted
+    };
+
+    if matches!(verdict, Verdict::Agrees | Verdict::Accepted) {
+        review_bookkeeping(issues, bookkeeping, IssueCode::InvoicingIncomplete);
+    } else if !is_booking {
+        // A difference or a dead letter is why invoicing is incomplete, and has its own issue.
+        issues.set(IssueCode::InvoicingIncomplete, None);
+    }
+
+    verdict
+}
+
+/// Raises or ends the issue with this code that the bookkeeping leaves for staff. While the
+/// bookkeeping is still under way, that issue stays as it is.
+fn review_bookkeeping(issues: &mut IssueList, bookkeeping: &BookkeepingProgress, code: IssueCode) {
+    if let BookkeepingProgress::Done(left_for_staff) = bookkeeping {
+        let issue = left_for_staff.iter().find(|issue| issue.code == code);
+        issues.set(code, issue.cloned());
     }
 }
 
@@ -103,8 +145,13 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
         return difference == IssueCode::NetSaleDiffers;
     }
 
-    if cause.code.is_unrecorded_payment() {
+    if cause.code.is_unrecorded_payment() || cause.code == IssueCode::PayoutStopped {
         return difference == IssueCode::PaymentDiffers;
+    }
+
+    // Staff may have paid out a refund that has not reached the ledger.
+    if cause.code.is_about_refund() && difference == IssueCode::PaymentDiffers {
+        return cause.code.explains_difference();
     }
 
     if cause.code == IssueCode::ChangeRejected {
@@ -121,8 +168,7 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
         }
     }
 
-    // Any other cause, such as a refund that was not sent, explains only quantities and the net
-    // sale.
+    // What is left to explain are the quantities and the net sale.
     let is_of_goods_or_net_sale = matches!(
         difference,
         IssueCode::ShortDelivery | IssueCode::ExcessDelivery | IssueCode::NetSaleDiffers
@@ -140,6 +186,50 @@ fn was_accepted_in_version_0_2(issues: &IssueList, issue: &Issue) -> bool {
 
     decision::closed_issues(issues, issue.code)
         .any(|closed| !closed.subject.starts_with(SUBJECT_PREFIX))
+}
+
+/// Whether an operator has accepted the present difference in money under version 0.3.
+///
+/// That version compared single payments, so its issue has another subject. Staff have deleted a
+/// payment of 100, and an operator has accepted that. Net paid is now 100 too low, which stays
+/// accepted. Any other gap is reported.
+fn was_accepted_in_version_0_3(issues: &IssueList, comparison: &Comparison) -> bool {
+    let mut old_gaps = Vec::new();
+    let mut accepted_gap = Decimal::ZERO;
+
+    for payment in &comparison.payments {
+        let gap = (payment.erp - payment.shop).normalize();
+        if !gap.is_zero() {
+            old_gaps.push((DifferenceKind::Payment, payment.name.as_str(), gap));
+        } else if !payment.same_customer {
+            old_gaps.push((DifferenceKind::Payer, payment.name.as_str(), gap));
+        }
+
+        // Version 0.3 stated payouts, too, as amounts above zero.
+        let is_payout = payment.name.starts_with("refund ");
+        accepted_gap += if is_payout { -gap } else { gap };
+    }
+    for booking in &comparison.unassigned {
+        let paid_out = (-booking.amount).normalize();
+        old_gaps.push((DifferenceKind::Payment, booking.number.as_str(), paid_out));
+        accepted_gap += booking.amount;
+    }
+
+    let had_other_payer = old_gaps
+        .iter()
+        .any(|(kind, ..)| *kind == DifferenceKind::Payer);
+    let has_new_difference = comparison.differences.iter().any(|new| match new.kind {
+        DifferenceKind::NetPaid => new.gap() != accepted_gap,
+        DifferenceKind::Payer => !had_other_payer,
+        _ => false,
+    });
+    if has_new_difference {
+        return false;
+    }
+
+    let old_subject = subject_of_gaps(old_gaps);
+    decision::closed_issues(issues, IssueCode::PaymentDiffers)
+        .any(|closed| closed.subject == old_subject)
 }
 
 /// The issues that report a comparison's differences. Differences with the same issue code share
@@ -178,6 +268,8 @@ fn code_of(difference: &Difference, comparison: &Comparison) -> IssueCode {
         D::MissingSale => IssueCode::SaleMissing,
         D::ActiveSale => IssueCode::ReopenedInErp,
         D::CancelledSale => IssueCode::CancelledAfterShipping,
+        D::LostShipment => IssueCode::ShipmentMissing,
+        D::LostInvoice => IssueCode::InvoiceMissing,
         D::NotStopped | D::NotReleased => IssueCode::DeliveryDiffers,
         D::OutstandingReturn => IssueCode::GoodsReturned,
         D::Shortfall => IssueCode::ShortDelivery,
@@ -186,7 +278,7 @@ fn code_of(difference: &Difference, comparison: &Comparison) -> IssueCode {
         D::NetSale if also_has(D::Shortfall) => IssueCode::ShortDelivery,
         D::NetSale if also_has(D::Excess) => IssueCode::ExcessDelivery,
         D::NetSale => IssueCode::NetSaleDiffers,
-        D::Payment | D::Payer => IssueCode::PaymentDiffers,
+        D::NetPaid | D::Payment | D::Payer => IssueCode::PaymentDiffers,
     }
 }
 
@@ -200,12 +292,12 @@ fn issue_about(
     let first = *differences.first()?;
     let mut issue = Issue::new(code).subject(&subject_of(differences));
 
-    let is_about_goods = matches!(
-        first.kind,
-        DifferenceKind::Shortfall | DifferenceKind::Excess
-    );
-    if is_about_goods {
-        issue = issue.value(&list_goods(differences));
+    match first.kind {
+        DifferenceKind::Shortfall | DifferenceKind::Excess | DifferenceKind::LostShipment => {
+            issue = issue.value(&list_goods(differences));
+        }
+        DifferenceKind::LostInvoice => issue = issue.value(&list_lost_invoices(comparison, ledger)),
+        _ => {}
     }
 
     // The detail states the figures, and then gives the advice for the first difference.
@@ -214,6 +306,9 @@ fn issue_about(
         .take(MAX_STATED_DIFFERENCES)
         .filter_map(|difference| state_figures(difference, ledger))
         .collect();
+    if first.kind == DifferenceKind::NetPaid {
+        sentences.extend(state_unassigned_money(comparison, ledger));
+    }
     if let Some(advice) = advice(first, comparison, ledger) {
         sentences.push(advice.text(first, ledger));
     }
@@ -237,20 +332,24 @@ fn issue_about(
 /// The subject of an issue: a digest of its differences and their gaps. An operator who closes the
 /// issue accepts exactly these gaps, because any other gap makes a new subject, and so a new issue.
 fn subject_of(differences: &[&Difference]) -> String {
+    let gaps = differences
+        .iter()
+        .map(|difference| (difference.kind, name_of(difference), difference.gap()));
+    subject_of_gaps(gaps)
+}
+
+fn subject_of_gaps<'a>(
+    gaps: impl IntoIterator<Item = (DifferenceKind, &'a str, Decimal)>,
+) -> String {
     let mut digest = Sha256::new();
-    for difference in differences {
-        digest.update(format!(
-            "{} {} {}\n",
-            difference.kind,
-            name_of(difference),
-            difference.gap()
-        ));
+    for (kind, name, gap) in gaps {
+        digest.update(format!("{kind} {name} {gap}\n"));
     }
 
     format!("{SUBJECT_PREFIX}{}", hex::encode(&digest.finalize()[..8]))
 }
 
-/// The name of the line or the payment that differs. It is empty for any other difference.
+/// The name of the line, payment or document that differs. It is empty for any other difference.
 fn name_of(difference: &Difference) -> &str {
     difference.name.as_deref().unwrap_or_default()
 }
@@ -260,14 +359,58 @@ fn list_goods(differences: &[&Difference]) -> String {
     let lines: Vec<String> = differences
         .iter()
         .filter(|difference| difference.kind != DifferenceKind::NetSale)
-        .map(|line| format!("{} of '{}'", line.gap().abs(), name_of(line)))
+        .map(|line| match line.erp {
+            Some(_) => format!("{} of '{}'", line.gap().abs(), name_of(line)),
+            // A lost shipment that lists no lines has only its number.
+            None => name_of(line).to_owned(),
+        })
         .collect();
 
     lines.join(", ")
 }
 
+/// Lists the invoices that have vanished: `INV/2027/00017 (39.90 EUR)`.
+fn list_lost_invoices(comparison: &Comparison, ledger: &Ledger) -> String {
+    let mut invoices = Vec::new();
+    for invoice in &comparison.lost_invoices {
+        let number = invoice.number.as_deref().unwrap_or("without a number");
+        invoices.push(format!(
+            "{number} ({})",
+            format_money(invoice.total, ledger)
+        ));
+    }
+
+    invoices.join(", ")
+}
+
+/// A sentence for each booking that counts for the order, although nothing ties it to the sale.
+fn state_unassigned_money(comparison: &Comparison, ledger: &Ledger) -> Vec<String> {
+    let mut sentences = Vec::new();
+
+    for booking in comparison.unassigned.iter().take(MAX_STATED_BOOKINGS) {
+        let number = &booking.number;
+        let amount = format_money(booking.amount.abs(), ledger);
+        let direction = if booking.amount < Decimal::ZERO {
+            "to"
+        } else {
+            "from"
+        };
+        sentences.push(format!(
+            "That includes {number}, which books {amount} {direction} this customer, and names no \
+             order."
+        ));
+
+        if !booking.also_fits.is_empty() {
+            let orders = booking.also_fits.join(", ");
+            sentences.push(format!("Other orders with that amount: {orders}."));
+        }
+    }
+
+    sentences
+}
+
 /// An amount with the order's currency, and that currency's number of decimals: `12.50 EUR`.
-fn format_money(amount: Decimal, ledger: &Ledger) -> String {
+pub(crate) fn format_money(amount: Decimal, ledger: &Ledger) -> String {
     let order = ledger.order();
     let digits = order.minor_digits();
 
@@ -292,12 +435,18 @@ fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
         DifferenceKind::NetSale => {
             format!("The net sale is {shop_money} in the shop and {erp_money} in the ERP.")
         }
+        DifferenceKind::NetPaid => format!(
+            "Payments less refunds are {shop_money} in the shop and {erp_money} in the ERP."
+        ),
         DifferenceKind::Payment => {
             format!("The payment {name} is {shop_money} in the shop and {erp_money} in the ERP.")
         }
-        DifferenceKind::Payer => format!(
-            "The payment {name} of {erp_money} belongs to another customer than the invoice."
-        ),
+        DifferenceKind::Payer => {
+            let amount = format_money(erp.abs(), ledger);
+            format!("The payment {name} of {amount} belongs to another customer than the invoice.")
+        }
+        // The text of the issue's code lists what is lost.
+        DifferenceKind::LostShipment | DifferenceKind::LostInvoice => return None,
         // The other figures are quantities of goods.
         _ => format!("Of '{name}' the customer gets {shop} by the shop and {erp} by the ERP."),
     };
@@ -333,10 +482,14 @@ pub enum Advice {
     AddCredit,
     /// A price, a line or a document was changed in the ERP.
     UndoChange,
-    /// A payment was changed in the ERP.
-    RestorePayment,
-    /// The ERP has an outgoing payment that the shop does not know.
-    CancelOrMatchPayout,
+    /// The ERP has less money than the customer has paid.
+    BookMissingMoney,
+    /// The ERP has more money than the order, and the customer still owes that money.
+    RecordPayment,
+    /// The ERP has more money than the customer has paid.
+    RemoveSurplusMoney,
+    /// Net paid differs, and includes a booking that names no order.
+    AssignBooking,
     /// The invoice's customer has changed since the payment.
     MovePayment,
 }
@@ -348,10 +501,19 @@ pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger)
 
     let awaits_first_payment = ledger.stop() == Some(Stop::AwaitingPayment);
     let has_refund_without_quantities = !ledger.credit_without_goods().is_zero();
-    let is_unknown_to_shop = difference.shop == Some(Decimal::ZERO);
+    let has_unassigned_money = !comparison.unassigned.is_empty();
+    let erp_is_higher = difference.gap() > Decimal::ZERO;
+    let unpaid = ledger.balance().payable().unwrap_or_default();
+    let may_be_new_payment = awaits_first_payment || difference.gap() <= unpaid;
 
     let advice = match difference.kind {
-        D::MissingSale | D::ActiveSale | D::CancelledSale | D::OutstandingReturn => return None,
+        D::MissingSale
+        | D::ActiveSale
+        | D::CancelledSale
+        | D::OutstandingReturn
+        | D::LostShipment
+        | D::LostInvoice
+        | D::Payment => return None,
         D::NotStopped if awaits_first_payment => Advice::ConfirmPayment,
         D::NotStopped => Advice::StopDelivery,
         D::NotReleased => Advice::ReleaseDelivery,
@@ -359,8 +521,10 @@ pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger)
         D::Shortfall => Advice::ShipOrRefund,
         D::Excess => Advice::TakeBackOrAdd,
         D::NetSale => advice_on_net_sale(difference.gap(), comparison.books.as_ref()?, ledger),
-        D::Payment if is_unknown_to_shop => Advice::CancelOrMatchPayout,
-        D::Payment => Advice::RestorePayment,
+        D::NetPaid if has_unassigned_money => Advice::AssignBooking,
+        D::NetPaid if erp_is_higher && may_be_new_payment => Advice::RecordPayment,
+        D::NetPaid if erp_is_higher => Advice::RemoveSurplusMoney,
+        D::NetPaid => Advice::BookMissingMoney,
         D::Payer => Advice::MovePayment,
     };
     Some(advice)
@@ -511,19 +675,30 @@ impl Advice {
                  new price is meant, edit the order in the shop to match; a refund alone would be \
                  credited on top."
             }
-            Advice::RestorePayment => {
-                "If the money is booked in another way, accept the difference. Otherwise correct \
-                 that payment in the ERP, or enter it if it is gone. Its memo must be the sale's \
-                 number and the payment's reference."
+            Advice::BookMissingMoney => {
+                "If a payment is missing, or a payout never happened, book {gap} as an incoming \
+                 payment whose memo begins with the sale's number. If the shop has deleted a \
+                 refund that the customer did get, enter it there again without paying it. If the \
+                 money never came, or was charged back, collect it or accept the difference."
             }
-            Advice::CancelOrMatchPayout => {
-                "A refund of this order is already booked as paid out. If this repeats it, cancel \
-                 this one. If not, match it with the order that it belongs to, or accept the \
-                 difference."
+            Advice::RecordPayment => {
+                "The ERP has {gap} that the order lacks. If the customer has paid that, mark the \
+                 order as paid in the shop, or record the payment. If not, correct that booking."
+            }
+            Advice::RemoveSurplusMoney => {
+                "If a payment is booked twice, or a refund is missing, book {gap} as an outgoing \
+                 payment whose memo begins with the sale's number. If the customer has paid too \
+                 much, return it and book it in the same way."
+            }
+            Advice::AssignBooking => {
+                "If that booking belongs to something else, match it there. If it repeats another \
+                 booking, reverse it. If it is a chargeback, accept the difference. If it is this \
+                 order's payment or refund, give it the sale's number as its memo."
             }
             Advice::MovePayment => {
-                "In the ERP, cancel the payment, and enter it again for the invoice's customer \
-                 with the same memo."
+                "Post a journal entry with the sale's number as its reference, which moves that \
+                 amount from the one customer's receivable account to that of the invoice's \
+                 customer."
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Loads an order's [`Ledger`] from its rows, and from what operators have booked by hand.
+//! Loads an order's [`Ledger`] from its rows.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use model::order::Order;
 
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{self, Issue, IssueState};
+use crate::issues::Issue;
 use crate::money::exact;
+use crate::store::order::booked_by_hand::{ManualBooking, ManualKind};
 use crate::store::order::{self, FIRST_VERSION, OrderRow};
 use crate::store::refund::{self, Refund, RefundRow};
 use crate::store::shipment::{self, Shipment};
-use crate::store::shop::OrderKey;
 
 /// Loads an order's whole ledger. This takes several queries, so the caller should hold the order's
 /// lock or a database snapshot.
@@ -93,13 +93,13 @@ fn rebuild(
     shipments: Vec<Shipment>,
 ) -> Result<Ledger, DbError> {
     let (paid, refunded) = row.paid_and_refunded()?;
-    let closed = closed_issues(db, tenant_id, row)?;
+    let manual_bookings = row.manual_bookings()?;
 
     // Most orders have no refunds, and the sum in the row saves them a query.
     let refunds = if refunded.is_zero() {
         LoadedRefunds::default()
     } else {
-        load_refunds(db, tenant_id, row, &closed)?
+        load_refunds(db, tenant_id, row, &manual_bookings)?
     };
 
     let mut ledger = Ledger::from_stored(StoredLedger {
@@ -117,7 +117,7 @@ fn rebuild(
         was_paid_in_full: row.was_paid_in_full,
     });
     ledger.add_refunds_without_split(refunds.without_split);
-    count_booked_by_hand(&mut ledger, &closed);
+    count_booked_by_hand(&mut ledger, &manual_bookings);
 
     Ok(ledger)
 }
@@ -137,21 +137,6 @@ fn read_lowered_lines(row: &OrderRow) -> Result<BTreeSet<String>, DbError> {
     })
 }
 
-/// The order's issues that an operator has closed. None are loaded for an order that does not come
-/// from a shop, because only a shop's money can be booked by hand.
-fn closed_issues(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<Vec<Issue>, DbError> {
-    let Some(key) = OrderKey::of(tenant_id, row) else {
-        return Ok(Vec::new());
-    };
-
-    let closed = issues::of_order(db, &key)?
-        .into_iter()
-        .filter(|(_, state)| *state == IssueState::Closed)
-        .map(|(issue, _)| issue)
-        .collect();
-    Ok(closed)
-}
-
 /// An order's stored refunds.
 #[derive(Default)]
 struct LoadedRefunds {
@@ -161,18 +146,17 @@ struct LoadedRefunds {
     without_split: Vec<(Option<String>, Refund)>,
 }
 
-/// Loads the order's refunds, except those that were deleted by hand. `closed` are the order's
-/// closed issues.
+/// Loads the order's refunds, except those that were deleted by hand.
 fn load_refunds(
     db: &mut Db,
     tenant_id: &TenantId,
     row: &OrderRow,
-    closed: &[Issue],
+    manual_bookings: &[ManualBooking],
 ) -> Result<LoadedRefunds, DbError> {
     let mut refunds = LoadedRefunds::default();
 
     for stored in refund::of_order(db, tenant_id, &row.order_id)? {
-        if was_deleted_by_hand(&stored, row, closed) {
+        if was_deleted_by_hand(&stored, row, manual_bookings) {
             continue;
         }
 
@@ -190,54 +174,44 @@ fn load_refunds(
     Ok(refunds)
 }
 
-/// Whether the shop has deleted this refund, and an operator has closed the issue about that. By
-/// closing it, the operator has said that the refund is undone in the ERP.
-fn was_deleted_by_hand(refund: &RefundRow, order: &OrderRow, closed: &[Issue]) -> bool {
+/// Whether the shop has deleted this refund, and staff have undone it in the ERP.
+fn was_deleted_by_hand(refund: &RefundRow, order: &OrderRow, bookings: &[ManualBooking]) -> bool {
     let Some(external_refund_id) = &refund.external_refund_id else {
         return false;
     };
 
     let external_order_id = order.external_order_id.as_deref().unwrap_or_default();
     let deletion = Issue::refund_deleted(&order.channel, external_order_id, external_refund_id);
-    closed.iter().any(|issue| issue.is(&deletion))
+    bookings
+        .iter()
+        .any(|booking| booking.subject == deletion.subject)
 }
 
-/// Adds to the ledger the money that was booked by hand.
-///
-/// A shop's payment or refund that the service cannot record becomes an issue. By closing that
-/// issue, an operator says that the money is booked in the ERP. `closed` are the closed issues.
-pub fn count_booked_by_hand(ledger: &mut Ledger, closed: &[Issue]) {
+/// Adds to the ledger the payment and the refunds that were booked by hand.
+pub fn count_booked_by_hand(ledger: &mut Ledger, bookings: &[ManualBooking]) {
     let currency = &ledger.order().currency;
-    let bookings: Vec<BookedByHand> = closed
+    let money: Vec<BookedByHand> = bookings
         .iter()
-        .filter_map(|issue| booking_of(issue, currency))
+        .filter_map(|booking| money_of(booking, currency))
         .collect();
 
-    ledger.add_booked_by_hand(bookings);
+    ledger.add_booked_by_hand(money);
 }
 
-/// The payment or refund that a closed issue stands for. `None` if the issue is about something
-/// else, or has no amount in the order's `currency`.
-fn booking_of(closed: &Issue, currency: &str) -> Option<BookedByHand> {
-    let params = &closed.params;
-    if params.currency.as_deref() != Some(currency) {
+/// What a booking adds to the balance. `None` if it has no amount in the order's `currency`.
+fn money_of(booking: &ManualBooking, currency: &str) -> Option<BookedByHand> {
+    if booking.currency.as_deref() != Some(currency) {
         return None;
     }
 
-    let amount = exact(params.amount.as_deref()?)?;
+    let amount = exact(booking.amount.as_deref()?)?;
+    let paid_at = booking.paid_at;
 
-    if closed.code.is_unrecorded_payment() {
-        let paid_at = params.paid_at;
-        return Some(BookedByHand::Payment { amount, paid_at });
-    }
-
-    if !closed.code.is_unrecorded_refund() {
-        return None;
-    }
-
-    if params.before_payment {
-        Some(BookedByHand::RefundBeforePayment(amount))
-    } else {
-        Some(BookedByHand::Refund(amount))
+    match booking.kind {
+        ManualKind::Payment => Some(BookedByHand::Payment { amount, paid_at }),
+        ManualKind::RefundBeforePayment => Some(BookedByHand::RefundBeforePayment(amount)),
+        ManualKind::Refund => Some(BookedByHand::Refund(amount)),
+        // A deleted refund is left out when the refunds are loaded.
+        ManualKind::RefundDeletion => None,
     }
 }

@@ -358,6 +358,48 @@ fn changes_in_amendment(payload: &str) -> Vec<OrderChange> {
     }
 }
 
+/// The command name of an operation that sends something to the ERP again.
+pub const REPEAT: &str = "orders.repeat";
+
+/// A part of the service that queues a message although no client has submitted a command.
+#[derive(Clone, Copy, Debug)]
+pub struct Sender<'a> {
+    /// The tenant whose ERP gets the message.
+    pub tenant_id: &'a TenantId,
+    /// The client that the message's operation names.
+    pub client_id: &'a str,
+    /// The command that the message's operation names.
+    pub command: &'a str,
+    /// The W3C trace id that the delivery continues.
+    pub trace_id: &'a str,
+}
+
+impl Sender<'_> {
+    /// Queues a message to the ERP under an operation of its own, and returns that operation's id.
+    /// Returns `None`, and writes nothing, if the ERP never got the order.
+    pub fn enqueue(
+        self,
+        db: &mut Db,
+        order: &OrderRow,
+        notice: Notice<'_>,
+    ) -> Result<Option<String>, DbError> {
+        let operation_id = new_operation_id();
+        let cause = Cause {
+            tenant_id: self.tenant_id,
+            operation_id: &operation_id,
+            trace_id: self.trace_id,
+            now: db.now()?,
+            has_erp: true,
+        };
+        if !enqueue_notice(db, cause, order, notice)? {
+            return Ok(None);
+        }
+
+        begin_command(db, cause, self.command, &order.order_id, self.client_id)?;
+        Ok(Some(operation_id))
+    }
+}
+
 /// A random id for [`begin_operation`].
 #[must_use]
 pub fn new_operation_id() -> String {
@@ -372,7 +414,7 @@ pub fn begin_operation(
     order_id: &OrderId,
     who: &str,
 ) -> Result<(), DbError> {
-    begin_command(db, cause, "orders.repeat", order_id, who)
+    begin_command(db, cause, REPEAT, order_id, who)
 }
 
 /// Inserts an operation that no client has submitted, with the status `processing`. `who` is

@@ -13,6 +13,7 @@ use crate::money::exact;
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
 
+pub mod booked_by_hand;
 pub mod channels;
 pub mod debts;
 pub mod excerpt;
@@ -278,6 +279,8 @@ pub struct OrderRow {
     pub accepted_unpaid: Option<String>,
     /// The `lineId`s that edits have lowered after its payment, as JSON.
     pub lowered_lines: Option<String>,
+    /// Its [`manual_bookings`](OrderRow::manual_bookings), as JSON.
+    booked_by_hand: Option<String>,
     /// Its version when it was last reopened. Derived idempotency keys include it, so that a second
     /// cancellation is not mistaken for a retry of the first.
     pub reopened_version: Option<i64>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use diesel::dsl::{exists, not};
 use diesel::prelude::*;
 use model::body::Body;
-use model::ledger::Comparison;
+use model::comparison::Comparison;
 
 use crate::db::schema::{order_checks, orders};
 use crate::db::{self, Db, DbError, Timestamp};
@@ -138,6 +138,38 @@ pub fn invalidate(
         order_checks::due_at.eq(now),
     );
     on_db!(db, conn => diesel::update(order_checks::table.find((tenant_id, order_id))).set(values).execute(conn))?;
+    Ok(())
+}
+
+/// Makes the checks of these orders due, because their sales have changed in the ERP. An order
+/// keeps its verdict until it is checked, and a check that is due already keeps its place in the
+/// queue. A reference that belongs to no order is ignored.
+pub fn make_due(db: &mut Db, tenant_id: &TenantId, references: &[String]) -> Result<(), DbError> {
+    let now = db.now()?;
+    let first_check = Row {
+        due_at: Some(now),
+        ..Row::NOT_CHECKED
+    };
+
+    for reference in references {
+        let Some(order) = order::by_reference(db, tenant_id, reference)? else {
+            continue;
+        };
+
+        on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
+            .values((key(tenant_id, &order.order_id, order.created_at), &first_check))
+            .on_conflict_do_nothing()
+            .execute(conn))?;
+
+        let check = order_checks::table.find((tenant_id, &order.order_id));
+        let is_not_due = order_checks::due_at
+            .is_null()
+            .or(order_checks::due_at.gt(now));
+        on_db!(&mut *db, conn => diesel::update(check.filter(is_not_due))
+            .set(order_checks::due_at.eq(now))
+            .execute(conn))?;
+    }
+
     Ok(())
 }
 

@@ -1,96 +1,89 @@
 //! Polls ERPs for shipments, tracking numbers, returns and cancellations, and compares each order
 //! with the ERP's own figures.
 //!
+//! A poll has four steps:
+//!
+//! 1. It lists what has changed in the ERP, which is cheap (`listing`). The `reading_list` knows
+//!    which of those changes are new.
+//! 2. It reads the sales whose goods or status have changed, because customers wait for those.
+//! 3. It makes a check due for each sale of which only the books have changed. That queue is in the
+//!    database, so the poll's cursor can move on.
+//! 4. It reads a limited number of the sales whose check is due. When an accountant posts 500
+//!    invoices at once, they take three polls, and each of those polls begins with the shipments.
+//!
 //! Each sale is compared with our order by [`plan`], and each difference becomes a command or an
-//! issue. So a repeated poll has no effect, and a failed one resumes at the same page.
+//! issue (`perform`). So a repeated poll has no effect, and a failed one resumes where it stopped.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::error::Error;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use chrono::Timelike;
 use connector::erp::changes::PAGE;
-use model::ledger::{LedgerEvent, Returns};
-use model::order::id::ORDER_ID;
-use sha2::{Digest, Sha256};
 
-use crate::body::Body;
-use crate::commands::cancelled_at_erp::CancelledAtErp;
-use crate::commands::create_shipment::CreateShipment;
-use crate::commands::fulfil_order::FulfilOrder;
-use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
-use crate::commands::{Command, CommandRequest, Service};
+use crate::commands::Service;
 use crate::config::Config;
-use crate::connectors::{self, ChangedSale, Gateways};
-use crate::db::{self, Db, DbError, Pools, Timestamp};
-use crate::id::{OrderId, TenantId};
-use crate::idempotency::key::IdempotencyKey;
-use crate::idempotency::response::Outcome;
-use crate::issues::{Issue, IssueCode};
-use crate::order::Update;
-use crate::problem::{Code, Problem};
+use crate::connectors::{self, Gateway, Gateways};
+use crate::db::{Db, DbError, Pools, Timestamp};
+use crate::id::TenantId;
 use crate::store::api_key::internal;
 use crate::store::connection::{Connection, poll};
 use crate::store::order;
 use crate::store::order_check::{self, RECENT};
-use crate::store::shipment::{Shipment, ShipmentRow, Tracking};
-
 use crate::workers;
 
 pub mod check;
+mod listing;
+mod perform;
 pub mod plan;
+mod reading_list;
 
-use check::Ours;
-use plan::Action;
+use listing::{Listing, Source};
+use perform::{CLIENT, Finding, Performer, SCOPES, SaleRead};
+use reading_list::{DueSale, OVERLAP, ReadingList, Reason};
 
 /// How often to check for polls that are due.
 const TICK: Duration = Duration::from_secs(1);
 
-/// How far before its cursor a poll begins. An ERP dates a change by the start of its transaction.
-const OVERLAP: Duration = Duration::from_mins(10);
+/// The most due checks that one poll performs. The others stay due.
+const MAX_CHECKS: i64 = 200;
 
-/// How far back the hourly poll goes. A change shows up late after a slow commit, or on a replica.
-const LATE: Duration = Duration::from_hours(6);
+/// How many checks are made due while the poll holds one database connection.
+const CHECKS_PER_WRITE: usize = 50;
 
-/// The maximum number of pages in one poll.
-const MAX_PAGES: usize = 20_000;
-
-/// After this many failures of one page the list starts over, because earlier pages may have
-/// changed.
-const PAGE_TRIES: u8 = 10;
-
-/// The most orders that one poll checks although the ERP has reported no change of them.
-const MAX_DUE: i64 = 200;
-
-/// The client id of these commands, and its scopes.
-const CLIENT: &str = "erp/poll";
-const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope];
+/// Why a step has failed: because of the ERP, the database or a command. It is only shown.
+type StepError = Box<dyn Error + Send + Sync>;
 
 /// Polls the ERPs of all tenants.
 pub struct ErpPoller {
     pools: Pools,
     service: Arc<Service>,
     gateways: Gateways,
-    /// By tenant. Under a rate limit, a long list would never end if each poll started over.
-    unfinished: Mutex<HashMap<TenantId, Progress>>,
-    /// By tenant: up to which creation time all orders are scheduled for their first check.
-    scheduled: Mutex<HashMap<TenantId, Timestamp>>,
+    memories: Mutex<HashMap<TenantId, Memory>>,
 }
 
-/// How far a list of changed sales is read.
-#[derive(Clone, Copy)]
-struct Progress {
-    /// Identifies the list: when the connection was created, and the poll's cursor.
-    list: (Timestamp, Timestamp),
-    /// When its first page was requested, by our clock or the ERP's, whichever is behind.
-    began: Timestamp,
-    /// The id of the last processed sale.
-    after: i64,
-    /// How often the next page has failed.
-    failures: u8,
-    /// Whether this is the hourly poll. It leaves known tracking numbers alone, which a client may
-    /// have corrected.
-    only_missed: bool,
+/// What this process remembers of one ERP between polls. It saves requests, and losing it loses no
+/// change: the stored cursor moves only when the listed sales are read, or their checks are due.
+struct Memory {
+    /// When the connection was created.
+    connected_at: Timestamp,
+    /// The stored cursor, as the last poll of this process has left it.
+    cursor: Timestamp,
+    listing: Listing,
+    reading_list: ReadingList,
+    /// The orders that were created before this time are scheduled for their first check.
+    scheduled_until: Option<Timestamp>,
+}
+
+/// One poll of one ERP.
+struct Poll<'a> {
+    pools: &'a Pools,
+    erp: &'a Connection,
+    gateway: &'a dyn Gateway,
+    performer: Performer<'a>,
+    memory: &'a mut Memory,
+    /// When the poll began, by our clock.
+    now: Timestamp,
 }
 
 impl ErpPoller {
@@ -107,24 +100,23 @@ impl ErpPoller {
             config.erp_timeout,
             config.erp_allow_private,
         );
+
         ErpPoller {
             pools: pools.for_background(),
             service,
             gateways,
-            unfinished: Mutex::default(),
-            scheduled: Mutex::default(),
+            memories: Mutex::default(),
         }
     }
 
     /// Polls until the future is dropped. A slow ERP holds up no other.
     pub async fn run(self) {
-        let poll = async |erp: Connection| self.poll(erp).await;
         workers::keyed(
             "ERP poll",
             TICK,
             async || self.due().await,
             |erp| erp.tenant_id.to_string(),
-            poll,
+            async |erp: Connection| self.poll(erp).await,
         )
         .await;
     }
@@ -138,413 +130,269 @@ impl ErpPoller {
     }
 
     async fn due(&self) -> Result<Vec<Connection>, DbError> {
-        let due = |db: &mut Db| {
-            let kinds: Vec<&str> = connectors::drivers()
-                .iter()
-                .filter(|kind| kind.is_polled())
-                .map(|kind| kind.name())
-                .collect();
-            poll::due(db, &kinds)
-        };
-        self.pools.reads.run(due).await
-    }
-
-    async fn poll(&self, erp: Connection) -> Result<(), DbError> {
-        let due = erp.clone();
-        let Some((since, now)) = self
-            .pools
-            .writes
-            .run(move |db| poll::begin(db, &due))
-            .await?
-        else {
-            return Ok(());
-        };
-        let unfinished = || {
-            self.unfinished
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
-        let list = (erp.created_at, since);
-        let known = unfinished()
-            .remove(&erp.tenant_id)
-            .filter(|known| known.list == list && known.failures < PAGE_TRIES);
-        let top = Progress {
-            list,
-            began: now,
-            after: 0,
-            failures: 0,
-            only_missed: false,
-        };
-        let mut progress = known.unwrap_or(top);
-        let poll_error = Box::pin(self.sync_changes(&erp, since - OVERLAP, &mut progress))
-            .await
-            .err();
-        let poll_error = poll_error
-            .map(|error| format!("Cannot fetch shipments and cancellations from the ERP: {error}"));
-        if let (Some(poll_error), None) = (&poll_error, &erp.poll_error) {
-            log::warn!(tenant = erp.tenant_id.as_str(), reason = poll_error.as_str(); "ERP poll failed");
-        }
-        let until = if poll_error.is_some() {
-            since
-        } else {
-            progress.began
-        };
-        if poll_error.is_some() && progress.after > 0 {
-            unfinished().insert(
-                erp.tenant_id.clone(),
-                Progress {
-                    failures: progress.failures + 1,
-                    ..progress
-                },
-            );
-        }
-        let poll_error = match poll_error {
-            None if connectors::reports_books(&erp) => {
-                let error = Box::pin(self.check_due(&erp, now)).await.err();
-                error.map(|error| format!("Cannot compare the orders with the ERP: {error}"))
-            }
-            other => other,
-        };
-        let polled = erp.clone();
-        self.pools
-            .writes
-            .run(move |db| poll::end(db, &polled, since, until, poll_error.as_deref()))
-            .await?;
-        if since.hour() != until.hour() {
-            // The next hourly polls cover this period, too.
-            if let Err(error) = Box::pin(self.sync_changes(
-                &erp,
-                since - LATE,
-                &mut Progress {
-                    only_missed: true,
-                    ..top
-                },
-            ))
-            .await
-            {
-                log::warn!(tenant = erp.tenant_id.as_str(), error:%; "the hourly poll for missed shipments failed");
-            }
-        }
-        Ok(())
-    }
-
-    async fn sync_changes(
-        &self,
-        erp: &Connection,
-        since: Timestamp,
-        progress: &mut Progress,
-    ) -> Result<(), String> {
-        let gateway = self
-            .gateways
-            .open(erp)
-            .map_err(|failure| failure.to_string())?;
-        for _ in 0..MAX_PAGES {
-            let read_at = self
-                .pools
-                .reads
-                .run(Db::now)
-                .await
-                .map_err(|error| error.to_string())?;
-            let page = gateway
-                .changes(since, progress.after)
-                .await
-                .map_err(|failure| failure.to_string())?;
-            progress.began = page
-                .erp_time
-                .map_or(progress.began, |erp_time| erp_time.min(progress.began));
-            for sale in page.sales {
-                self.sync_sale(
-                    erp,
-                    &sale.reference,
-                    Some(&sale),
-                    read_at,
-                    progress.only_missed,
-                )
-                .await
-                .map_err(|problem| problem.detail)?;
-            }
-            match page.next {
-                Some(next) if next > progress.after => {
-                    (progress.after, progress.failures) = (next, 0);
-                }
-                Some(_) => break,
-                None => return Ok(()),
-            }
-        }
-        Err("its pagination does not terminate".to_owned())
-    }
-
-    /// Checks the orders that have changed here, have never been checked, or have their daily turn.
-    async fn check_due(&self, erp: &Connection, now: Timestamp) -> Result<(), String> {
-        let scheduled = || {
-            self.scheduled
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
-        let since = scheduled()
-            .get(&erp.tenant_id)
-            .map_or(now - RECENT, |until| now.min(*until));
-        let tenant_id = erp.tenant_id.clone();
-        let find_due = move |db: &mut Db| {
-            // More than one poll checks, so that the queue is empty only when the first pass has ended.
-            let until = order_check::schedule_unchecked(db, &tenant_id, since, 2 * MAX_DUE)?;
-            let now = db.now()?;
-            Ok((until, order_check::due(db, &tenant_id, now, MAX_DUE)?))
-        };
-        let (until, due) = self
-            .pools
-            .writes
-            .run(find_due)
-            .await
-            .map_err(|error: DbError| error.to_string())?;
-        scheduled().insert(
-            erp.tenant_id.clone(),
-            until.unwrap_or(now).min(now - OVERLAP),
-        );
-        let gateway = self
-            .gateways
-            .open(erp)
-            .map_err(|failure| failure.to_string())?;
-        for references in due.chunks(PAGE) {
-            let read_at = self
-                .pools
-                .reads
-                .run(Db::now)
-                .await
-                .map_err(|error| error.to_string())?;
-            let sales = gateway
-                .sales(references)
-                .await
-                .map_err(|failure| failure.to_string())?;
-            for reference in references {
-                let sale = sales.iter().find(|sale| sale.reference == *reference);
-                self.sync_sale(erp, reference, sale, read_at, true)
-                    .await
-                    .map_err(|problem| problem.detail)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Performs the plan for a sale that was requested at `read_at`, and that the ERP may not show.
-    async fn sync_sale(
-        &self,
-        erp: &Connection,
-        reference: &str,
-        sale: Option<&ChangedSale>,
-        read_at: Timestamp,
-        only_missed: bool,
-    ) -> Result<(), Problem> {
-        let connection = erp.clone();
-        let reference = reference.to_owned();
-        let load =
-            move |db: &mut Db| Ok(Ours::load(db, &connection, &reference, read_at)?.map(Box::new));
-        let ours = self
-            .pools
-            .reads
-            .run(load)
-            .await
-            .map_err(|error: DbError| error.problem(""))?;
-        // Sales that match no order are reported by `erp reconcile`.
-        let Some(ours) = ours else { return Ok(()) };
-        let actions = sale
-            .map(|sale| plan::plan(sale, &ours.facts))
-            .unwrap_or_default();
-        let comparison = if sale.is_some() {
-            plan::comparison(&actions).cloned()
-        } else {
-            ours.without_sale(erp)
-        };
-        let mut raised = Vec::new();
-        for action in actions {
-            raised.extend(Box::pin(self.perform(erp, &ours, action, only_missed)).await?);
-        }
-        if raised.is_empty() && ours.is_known(comparison.as_ref()) {
-            return Ok(());
-        }
-        let connection = erp.clone();
-        let retention = self.service.retention;
-        let store = move |db: &mut Db| ours.store(db, &connection, raised, comparison, retention);
-        self.pools
-            .writes
-            .run(store)
-            .await
-            .map_err(|error| error.problem(""))
-    }
-
-    /// Returns the issue that the action is or leads to.
-    async fn perform(
-        &self,
-        erp: &Connection,
-        Ours { row, shipments, .. }: &Ours,
-        action: Action,
-        only_missed: bool,
-    ) -> Result<Option<Issue>, Problem> {
-        let order_id = &row.order_id;
-        let of_order = CommandRequest {
-            parameters: vec![(ORDER_ID.to_owned(), order_id.to_string())],
-            ..CommandRequest::default()
-        };
-        // What happens again after a reopening needs a new key, and is a new issue.
-        let life = row
-            .reopened_version
-            .map(|version| format!("-{version}"))
-            .unwrap_or_default();
-        let (number, rejection) = match action {
-            Action::Raise(issue) if issue.subject.is_empty() => {
-                return Ok(Some(issue.subject(&life)));
-            }
-            Action::Raise(issue) => return Ok(Some(issue)),
-            Action::Compare(_) => return Ok(None),
-            Action::Cancel => {
-                self.submit::<CancelledAtErp>(
-                    erp,
-                    &format!("{order_id}:cancelled{life}"),
-                    of_order,
-                )
-                .await?;
-                return Ok(None);
-            }
-            Action::Return(returns) => {
-                self.record_returns(erp, order_id.clone(), returns).await?;
-                return Ok(None);
-            }
-            Action::Fulfil => {
-                self.submit::<FulfilOrder>(
-                    erp,
-                    &format!("{order_id}:fulfilled-{}", row.version),
-                    of_order,
-                )
-                .await?;
-                return Ok(None);
-            }
-            Action::Ship(shipment) => {
-                let request = with_body(&shipment.to_json());
-                let number = shipment.external_shipment_id;
-                let rejection = self
-                    .submit::<CreateShipment>(erp, &format!("{order_id}:{number}"), request)
-                    .await?;
-                (number, rejection)
-            }
-            Action::Track(number, tracking) => {
-                let Some(known) = shipments
-                    .iter()
-                    .find(|known| known.external_shipment_id == number)
-                else {
-                    return Ok(None);
-                };
-                (
-                    number,
-                    self.track(erp, known, &tracking, only_missed).await?,
-                )
-            }
-        };
-        let issue = Issue::new(IssueCode::ParcelNotRecorded)
-            .subject(&number)
-            .value(&number);
-        Ok(rejection.map(|reason| issue.detail(&reason)))
-    }
-
-    /// The figures are absolute and cause no message, so they need no idempotency key.
-    async fn record_returns(
-        &self,
-        erp: &Connection,
-        order_id: OrderId,
-        returns: Returns,
-    ) -> Result<(), Problem> {
-        let tenant_id = erp.tenant_id.clone();
-        let store = move |db: &mut Db| {
-            db.transaction(db::LOCK_WAIT, |db| {
-                let Some(order) = order::lock(db, &tenant_id, &order_id)? else {
-                    return Ok(());
-                };
-                let now = db.now()?;
-                Update::if_current(db, &tenant_id, &order, LedgerEvent::Returned(returns))?
-                    .map_or(Ok(()), |update| update.save(db, now))
-            })
-        };
-        self.pools
-            .writes
-            .run(store)
-            .await
-            .map_err(|error| error.problem(""))
-    }
-
-    async fn track(
-        &self,
-        erp: &Connection,
-        known: &ShipmentRow,
-        tracking: &Tracking,
-        only_missed: bool,
-    ) -> Result<Option<String>, Problem> {
-        let before: Shipment = order::read(&known.document).map_err(|error| error.problem(""))?;
-        if only_missed && before.tracking_number.is_some() {
-            return Ok(None);
-        }
-        let parameters = vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())];
-        let request = CommandRequest {
-            parameters,
-            ..with_body(&tracking.to_json())
-        };
-        // The time of the last change gives a new key to a tracking number that was reverted.
-        let changed = known.updated_at.and_utc().timestamp_micros();
-        let name = format!(
-            "{}:{}:{changed}",
-            known.order_id, known.external_shipment_id
-        );
-        self.submit::<PutShipment>(erp, &name, request).await
-    }
-
-    /// Submits a command under the frozen key `name:digest`, such as `ord_…:WH/OUT/00017:9f86d081`.
-    /// Returns the reason of a rejection, which holds up nothing. A key in progress fails the poll,
-    /// which retries it.
-    async fn submit<C: Command + Clone>(
-        &self,
-        erp: &Connection,
-        name: &str,
-        request: CommandRequest,
-    ) -> Result<Option<String>, Problem> {
-        let tenant_id = erp.tenant_id.clone();
-        let principal = self
-            .pools
-            .writes
-            .run(move |db| internal::of_client(db, &tenant_id, CLIENT, SCOPES))
-            .await;
-        let principal = principal.map_err(|error| error.problem(""))?;
-        let digest = Sha256::new()
-            .chain_update(name)
-            .chain_update(&request.body)
-            .finalize();
-        let name: String = name
-            .chars()
-            .filter(char::is_ascii_graphic)
-            .take(200)
+        let polled_kinds: Vec<&str> = connectors::drivers()
+            .iter()
+            .filter(|driver| driver.is_polled())
+            .map(|driver| driver.name())
             .collect();
-        let key = IdempotencyKey::from_headers(&[
-            format!("{name}:{}", hex::encode(&digest[..4])).as_bytes()
-        ])?;
-        let request = CommandRequest {
-            trace_id: uuid::Uuid::new_v4().simple().to_string(),
-            ..request
+
+        let reads = &self.pools.reads;
+        reads.run(move |db| poll::due(db, &polled_kinds)).await
+    }
+
+    /// Claims the poll of an ERP, performs it, and stores its cursor and its error.
+    async fn poll(&self, erp: Connection) -> Result<(), DbError> {
+        let writes = &self.pools.writes;
+
+        let connection = erp.clone();
+        let claim = writes.run(move |db| poll::begin(db, &connection)).await?;
+        let Some((since, now)) = claim else {
+            return Ok(());
         };
-        let rejection = match self.service.submit::<C>(&principal, &key, request).await? {
-            // A command that had succeeded would not be planned again.
-            Outcome::Expired(_) => return Ok(Some("It was rejected earlier.".to_owned())),
-            Outcome::Replay { response, .. } => response.rejection(),
-            outcome => outcome.into_stored_response()?.rejection().inspect(|rejection| {
-                log::warn!(tenant = erp.tenant_id.as_str(), command = C::SPEC.name, key:%, detail:% = rejection.detail; "a change in the ERP was rejected");
-            }),
+
+        let mut memory = self.take_memory(&erp, since);
+        let error = Box::pin(self.run_steps(&erp, &mut memory, now)).await.err();
+        let until = memory.cursor;
+        self.memories().insert(erp.tenant_id.clone(), memory);
+
+        // An outage is logged when it begins, and not in each poll.
+        if let Some(reason) = &error
+            && erp.poll_error.is_none()
+        {
+            let tenant = erp.tenant_id.as_str();
+            log::warn!(tenant, reason = reason.as_str(); "ERP poll failed");
+        }
+
+        writes
+            .run(move |db| poll::end(db, &erp, since, until, error.as_deref()))
+            .await
+    }
+
+    /// Fails with the text that operators are shown.
+    async fn run_steps(
+        &self,
+        erp: &Connection,
+        memory: &mut Memory,
+        now: Timestamp,
+    ) -> Result<(), String> {
+        let gateway = self.gateways.open(erp).map_err(cannot_fetch)?;
+        let mut poll = Poll {
+            pools: &self.pools,
+            erp,
+            gateway: &*gateway,
+            performer: Performer {
+                pools: &self.pools,
+                service: &self.service,
+                erp,
+            },
+            memory,
+            now,
         };
-        // After a duplicate, another process has recorded the parcel.
-        Ok(rejection
-            .filter(|rejection| rejection.code != Code::DuplicateShipment)
-            .map(|rejection| rejection.detail))
+
+        // What was listed before a failure is read all the same.
+        let listed = poll.list_changes().await;
+        let read = Box::pin(poll.read_changed_sales()).await;
+        listed.and(read).map_err(cannot_fetch)?;
+
+        // The due checks are stored, so a failure of theirs does not hold the cursor back.
+        let checked = Box::pin(poll.perform_due_checks()).await;
+        memory.advance();
+        checked.map_err(|error| format!("Cannot compare the orders with the ERP: {error}"))
+    }
+
+    /// The memory of an ERP whose stored cursor is at `cursor`.
+    fn take_memory(&self, erp: &Connection, cursor: Timestamp) -> Memory {
+        let Some(mut memory) = self.memories().remove(&erp.tenant_id) else {
+            return Memory::new(erp, cursor);
+        };
+
+        // After a restore of our database the cursor is rewound, so that all is read again.
+        let was_rewound = cursor < memory.cursor;
+        if was_rewound || memory.connected_at != erp.created_at {
+            return Memory::new(erp, cursor);
+        }
+
+        memory.cursor = cursor;
+        memory.listing.catch_up_with(cursor);
+        memory
+    }
+
+    fn memories(&self) -> MutexGuard<'_, HashMap<TenantId, Memory>> {
+        self.memories.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn with_body(body: &impl ToString) -> CommandRequest {
-    CommandRequest {
-        body: body.to_string().into(),
-        ..CommandRequest::default()
+impl Memory {
+    fn new(erp: &Connection, cursor: Timestamp) -> Memory {
+        Memory {
+            connected_at: erp.created_at,
+            cursor,
+            listing: Listing::starting_at(cursor),
+            reading_list: ReadingList::default(),
+            scheduled_until: None,
+        }
     }
+
+    /// Moves the cursor on, after a poll that has dealt with every listed change.
+    fn advance(&mut self) {
+        self.cursor = self.listing.until();
+        self.reading_list
+            .end_poll(self.listing.erp_now(), self.listing.oldest_listed());
+    }
+}
+
+impl Poll<'_> {
+    async fn list_changes(&mut self) -> Result<(), StepError> {
+        let source = Source {
+            tenant_id: &self.erp.tenant_id,
+            gateway: self.gateway,
+            now: self.now,
+        };
+
+        let memory = &mut *self.memory;
+        Ok(memory
+            .listing
+            .list(&source, &mut memory.reading_list)
+            .await?)
+    }
+
+    /// Reads the sales whose goods or status have changed, and makes the checks of the others due.
+    async fn read_changed_sales(&mut self) -> Result<(), StepError> {
+        let erp_now = self.memory.listing.erp_now();
+        let has_checks = connectors::reports_books(self.erp);
+
+        let mut urgent = Vec::new();
+        let mut waiting = Vec::new();
+        for sale in self.memory.reading_list.due(erp_now) {
+            if has_checks && sale.reason == Reason::Books {
+                waiting.push(sale.reference);
+            } else {
+                urgent.push(sale);
+            }
+        }
+
+        let urgent = self.with_an_order(urgent).await?;
+        self.read_sales(&urgent).await?;
+
+        for references in waiting.chunks(CHECKS_PER_WRITE) {
+            let tenant_id = self.erp.tenant_id.clone();
+            let due = references.to_vec();
+            self.pools
+                .writes
+                .run(move |db| order_check::make_due(db, &tenant_id, &due))
+                .await?;
+
+            // From here on the check sees to it that the sale is read and compared.
+            for reference in references {
+                self.memory.reading_list.note_read(reference, erp_now);
+            }
+        }
+
+        Ok(())
+    }
+
+    /// Leaves out the sales that match no order, such as those of another shop. If they should have
+    /// one, `erp reconcile` reports them.
+    async fn with_an_order(&self, sales: Vec<DueSale>) -> Result<Vec<DueSale>, DbError> {
+        let mut ours = Vec::new();
+
+        for sale in sales {
+            let tenant_id = self.erp.tenant_id.clone();
+            let reference = sale.reference.clone();
+            let order = self
+                .pools
+                .reads
+                .run(move |db| order::by_reference(db, &tenant_id, &reference))
+                .await?;
+
+            if order.is_some() {
+                ours.push(sale);
+            }
+        }
+
+        Ok(ours)
+    }
+
+    /// Checks the orders that have changed here or in the ERP's books, have never been checked, or
+    /// have their daily turn.
+    async fn perform_due_checks(&mut self) -> Result<(), StepError> {
+        if !connectors::reports_books(self.erp) {
+            return Ok(());
+        }
+
+        self.schedule_first_checks().await?;
+
+        let tenant_id = self.erp.tenant_id.clone();
+        let references = self
+            .pools
+            .writes
+            .run(move |db| {
+                let now = db.now()?;
+                order_check::due(db, &tenant_id, now, MAX_CHECKS)
+            })
+            .await?;
+
+        let sales: Vec<DueSale> = references
+            .into_iter()
+            .map(|reference| DueSale {
+                reference,
+                reason: Reason::Books,
+            })
+            .collect();
+        self.read_sales(&sales).await
+    }
+
+    async fn schedule_first_checks(&mut self) -> Result<(), DbError> {
+        let since = match self.memory.scheduled_until {
+            Some(until) => until.min(self.now),
+            None => self.now - RECENT,
+        };
+
+        // This schedules more than one poll checks, so that the queue of checks is empty only when
+        // the first pass has ended.
+        let tenant_id = self.erp.tenant_id.clone();
+        let last_scheduled = self
+            .pools
+            .writes
+            .run(move |db| order_check::schedule_unchecked(db, &tenant_id, since, 2 * MAX_CHECKS))
+            .await?;
+
+        // An order of the last minutes may not be committed yet.
+        let until = last_scheduled.unwrap_or(self.now).min(self.now - OVERLAP);
+        self.memory.scheduled_until = Some(until);
+        Ok(())
+    }
+
+    /// Reads sales in full, and acts on each of them.
+    async fn read_sales(&mut self, due: &[DueSale]) -> Result<(), StepError> {
+        let erp_now = self.memory.listing.erp_now();
+
+        for page in due.chunks(PAGE) {
+            let references: Vec<String> = page.iter().map(|due| due.reference.clone()).collect();
+            let read_at = self.pools.reads.run(Db::now).await?;
+            let sales = self.gateway.sales(&references).await?;
+
+            for DueSale { reference, reason } in page {
+                let read = SaleRead {
+                    reference,
+                    sale: sales.iter().find(|sale| sale.reference == *reference),
+                    read_at,
+                    reason: *reason,
+                };
+
+                let finding = self.performer.sync(read).await;
+                let reading_list = &mut self.memory.reading_list;
+                match finding.map_err(|problem| problem.detail)? {
+                    Finding::Compared => reading_list.note_read(reference, erp_now),
+                    Finding::Inconclusive => reading_list.note_inconclusive(reference),
+                }
+            }
+        }
+
+        Ok(())
+    }
+}
+
+fn cannot_fetch(error: impl std::fmt::Display) -> String {
+    format!("Cannot fetch shipments and cancellations from the ERP: {error}")
 }

@@ -19,18 +19,22 @@ use crate::db::{self, DbError, Pool};
 use crate::id::{OrderId, TenantId};
 use crate::order::ledger;
 use crate::store::order::Status;
+use crate::store::order_check;
 
 mod books;
 mod compare;
 mod local;
+mod lost_money;
 pub mod reexport;
 pub mod restored;
 
+use books::ComparedSale;
 use compare::Comparison;
 use local::{Order, Position};
+use lost_money::LostMoney;
 use reexport::{ExportState, ReexportRequest};
 
-/// The client id of a re-export in the audit log.
+/// The client id of a fix in the audit log.
 pub const CLIENT_ID: &str = "reconcile";
 
 /// How many of our orders are read per query. Each document takes up to 16 KiB.
@@ -95,7 +99,7 @@ pub struct Summary {
     pub extra: Option<u64>,
     /// Orders whose data differs.
     pub different: u64,
-    /// Missing orders that were queued for re-export.
+    /// Orders that were queued for re-export, or whose lost money was queued.
     pub queued: u64,
 }
 
@@ -162,8 +166,8 @@ impl Reconciler {
         }
     }
 
-    /// Compares the orders, and passes progress and findings to `on_event`. With `fix`, orders that
-    /// the ERP has lost are queued for re-export. Fixing is idempotent.
+    /// Compares the orders, and passes progress and findings to `on_event`. With `fix`, the
+    /// orders, payments and refunds that the ERP has lost are queued again. Fixing is idempotent.
     ///
     /// # Errors
     /// A [`ReconcileError`]. Findings reported before it are valid, and queued re-exports stay
@@ -286,6 +290,7 @@ impl Reconciler {
                             let result = OrderResult {
                                 comparison: Comparison::Different(detail),
                                 erp_reference: listed.erp_reference,
+                                lost_money: None,
                             };
                             self.report(order, result, fix, summary, on_event).await?;
                         }
@@ -304,12 +309,13 @@ impl Reconciler {
         &self,
         order: &Order,
         listed: Option<&HashSet<String>>,
-        sale: Option<&books::Sale>,
+        sale: Option<&ComparedSale>,
     ) -> Result<OrderResult, Failure> {
         let of = |comparison| {
             Ok(OrderResult {
                 comparison,
                 erp_reference: order.erp_reference.clone(),
+                lost_money: sale.and_then(|sale| sale.lost_money.clone()).map(Box::new),
             })
         };
         if let Some(sale) = sale {
@@ -332,6 +338,7 @@ impl Reconciler {
             Ok(Some(Receipt { erp_reference, .. })) => Ok(OrderResult {
                 comparison: compare::found(order, erp_reference.as_deref()),
                 erp_reference,
+                lost_money: None,
             }),
             // The order is being cancelled, so conflicting data no longer matters.
             Err(Failure::Conflict(_)) if order.status == Status::Cancelling => {
@@ -366,19 +373,20 @@ impl Reconciler {
         })
     }
 
-    /// Counts the result and reports a difference. With `fix`, it also queues a re-export.
+    /// Counts the result and reports a difference. With `fix`, it also resends what is lost.
     async fn report(
         &self,
         order: &Order,
         OrderResult {
             comparison,
             erp_reference,
+            lost_money,
         }: OrderResult,
         fix: bool,
         summary: &mut Summary,
         on_event: &mut impl FnMut(Event),
     ) -> Result<(), DbError> {
-        let (kind, detail) = match comparison {
+        let (kind, mut detail) = match comparison {
             Comparison::Equal => return Ok(()),
             Comparison::Pending => {
                 summary.pending += 1;
@@ -393,13 +401,16 @@ impl Reconciler {
                 (FindingKind::Different, detail)
             }
         };
-        let queued = fix && self.reexport(order, kind).await?;
-        summary.queued += u64::from(queued);
-        let detail = if queued {
-            format!("{detail}; queued for re-export")
-        } else {
-            detail
-        };
+
+        if fix && self.reexport(order, kind).await? {
+            summary.queued += 1;
+            detail.push_str("; queued for re-export");
+        }
+        if fix && kind == FindingKind::Different && self.mend(order, lost_money).await? {
+            summary.queued += 1;
+            detail.push_str(" The lost money is queued again, so book nothing by hand.");
+        }
+
         let reference = order.reference.clone();
         let order_id = Some(order.position.order_id.clone());
         on_event(Event::Found(Finding {
@@ -410,6 +421,32 @@ impl Reconciler {
             detail,
         }));
         Ok(())
+    }
+
+    /// Resends the lost money of an order that differs, and returns whether any was queued.
+    ///
+    /// Also makes the order's check due. A restored ERP reports no change, so the poll would raise
+    /// the order's issues, and warn the warehouse, only in its daily pass.
+    async fn mend(
+        &self,
+        order: &Order,
+        lost_money: Option<Box<LostMoney>>,
+    ) -> Result<bool, DbError> {
+        let order_id = order.position.order_id.clone();
+        let trace_id = self.trace_id.clone();
+
+        self.with_db(move |db, tenant, _| {
+            db.transaction(db::LOCK_WAIT, |db| {
+                let now = db.now()?;
+                order_check::invalidate(db, tenant, &order_id, now)
+            })?;
+
+            match lost_money {
+                Some(lost_money) => lost_money.resend(db, tenant, &trace_id),
+                None => Ok(false),
+            }
+        })
+        .await
     }
 
     /// Queues a re-export if the order was delivered and is now missing. Any other difference needs
@@ -443,6 +480,7 @@ impl Reconciler {
 struct OrderResult {
     comparison: Comparison,
     erp_reference: Option<String>,
+    lost_money: Option<Box<LostMoney>>,
 }
 
 fn extra(listed: Listed) -> Finding {

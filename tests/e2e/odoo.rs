@@ -2,6 +2,7 @@
 //! test-odoo` installs Odoo and runs them.
 
 mod books;
+mod cost;
 mod differences;
 mod failures;
 mod generated;
@@ -9,6 +10,7 @@ mod installation;
 mod invoicing;
 mod lifecycle;
 mod master_data;
+mod net_paid;
 mod older;
 mod ordinary;
 mod sales;
@@ -18,3 +20,4 @@ mod shop;
 mod staff;
 mod stock;
 mod tenant;
+mod variable;

@@ -1,36 +1,50 @@
 //! A clerk who does what each issue advises. Only work that the service cannot see is followed by
 //! closing the issue; the others must end by themselves.
 
-use model::ledger::{Difference, DifferenceKind, LedgerEvent, Stop};
-use order_service::issues::{Issue, IssueCode, IssueState};
+use model::comparison::{Difference, DifferenceKind};
+use model::ledger::{LedgerEvent, Stop};
+use order_service::issues::{Issue, IssueCode};
 use order_service::order::differences::{self, Advice};
-use order_service::order::ledger::count_booked_by_hand;
 
-use crate::erp::{Edits, whole};
-use crate::generator::{PRODUCTS, Webhook};
+use crate::erp::books::{Id, Journal, Memo};
+use crate::erp::{ErpSale, Movement, whole};
+use crate::generator::{Link, PRODUCTS, Product, Webhook};
 use crate::in_memory::read;
-use crate::shop::{NAMES, PRICES, Status};
+use crate::shop::{NAMES, Status};
+use crate::snapshot::{PAYMENT_NAME, name_of_payout};
 use crate::world::World;
 
-pub fn follow_advice(world: &mut World, prefers_shop: bool) {
-    for _ in 0..30 {
-        // What is to be entered by hand comes first, because the other figures depend on it.
+/// The most issues that the clerk works on.
+const MAX_STEPS: usize = 30;
+
+pub fn follow_advice(world: &mut World) {
+    for _ in 0..MAX_STEPS {
         let open = world.service.open_issues();
-        let Some(issue) = open
-            .into_iter()
-            .min_by_key(|issue| !is_by_hand(issue.code))
-            .cloned()
-        else {
+        let Some(issue) = open.into_iter().min_by_key(|issue| rank(issue.code)) else {
             return;
         };
-        match advised(world, issue.code) {
-            Some((advice, difference)) if prefers_shop && mend_shop(world, advice, &difference) => {
+        let issue = issue.clone();
+
+        if let Some((advice, difference)) = advised(world, issue.code) {
+            let is_mended = world.setup.prefers_shop && mend_shop(world, advice, &difference);
+            if !is_mended {
+                mend_erp(world, advice, &difference);
             }
-            Some((advice, difference)) => mend_erp(world, advice, &difference),
-            None => follow(world, &issue),
+        } else {
+            follow_text(world, &issue);
         }
+
         world.service.recheck(&world.shop);
         world.catch_up();
+    }
+}
+
+/// What is lost, and what is to be entered by hand, comes first. The other figures depend on it.
+fn rank(code: IssueCode) -> u8 {
+    match code {
+        IssueCode::ShipmentMissing => 0,
+        code if is_by_hand(code) => 1,
+        _ => 2,
     }
 }
 
@@ -42,46 +56,59 @@ fn is_by_hand(code: IssueCode) -> bool {
     )
 }
 
-fn follow(world: &mut World, issue: &Issue) {
-    let amount = issue
-        .params
-        .amount
-        .as_ref()
-        .map_or(0, |amount| whole(amount.parse().unwrap()));
+fn sale_of(world: &mut World) -> &mut ErpSale {
+    world.sale.as_mut().expect("the issue is about a sale")
+}
+
+/// Follows an issue whose advice does not depend on the comparison.
+fn follow_text(world: &mut World, issue: &Issue) {
+    let amount = issue.params.amount.as_ref();
+    let amount = amount.map_or(0, |amount| whole(amount.parse().unwrap()));
+
     match issue.code {
         code if is_by_hand(code) => enter_by_hand(world, issue),
         IssueCode::PaidNotRefunded => refund(world, amount),
-        IssueCode::PaymentDue => {
-            world.shop.cash += amount;
-            world
-                .service
-                .apply(&LedgerEvent::Paid(String::new(), read(&money(amount))))
-                .unwrap();
-        }
+        IssueCode::PaymentDue => record_transfer(world, amount),
         IssueCode::GoodsStopped if issue.subject == Stop::OnHold.as_str() => {
             world.in_shop(Webhook::Once, |shop, _| shop.reopen());
         }
         IssueCode::GoodsStopped | IssueCode::ReopenWaiting => {
             world.in_shop(Webhook::Once, |shop, _| shop.status = Status::Cancelled);
         }
-        IssueCode::ReopenedInErp => {
-            let sale = world.sale.as_mut().unwrap();
-            sale.is_cancelled = true;
+        IssueCode::ReopenedInErp => sale_of(world).cancel_by_staff(),
+        IssueCode::GoodsReturned if sale_of(world).has_lost_return() => {
+            sale_of(world).enter_lost_returns();
         }
         IssueCode::GoodsReturned => {
-            let sale = world.sale.as_mut().unwrap();
+            undo_restore(world);
+            let sale = sale_of(world);
             sale.ship(sale.missing());
         }
         IssueCode::CancelRejected
         | IssueCode::RefundedButShipped
-        | IssueCode::CancelledAfterShipping => {
-            let sale = world.sale.as_mut().unwrap();
-            sale.returned = PRODUCTS.map(|product| sale.returned[product] + sale.kept(product));
-            sale.reverse_postings();
-            sale.is_cancelled = true;
+        | IssueCode::CancelledAfterShipping => take_sale_back(sale_of(world)),
+        IssueCode::ShipmentMissing => sale_of(world).enter_lost_shipments(),
+        IssueCode::InvoiceMissing => {
+            let comparison = world.service.comparison.as_ref().unwrap();
+            let total = whole(comparison.lost_invoices[0].total);
+            sale_of(world).enter_lost_invoice(total);
         }
+        IssueCode::InvoicingIncomplete if issue.text().contains("Match the") => {
+            let books = &mut sale_of(world).books;
+            let open: Vec<Id> = books.open_items().iter().map(|(id, _)| *id).collect();
+            books.match_all(&open);
+        }
+        IssueCode::InvoicingIncomplete => sale_of(world).invoice(),
+        IssueCode::PayoutStopped => clear_payout(world),
         _ => {}
     }
+}
+
+/// Gets the goods back, cancels the sale and reverses its invoices.
+fn take_sale_back(sale: &mut ErpSale) {
+    sale.returned = PRODUCTS.map(|product| sale.shipped(product));
+    sale.cancel_by_staff();
+    sale.credit(sale.net());
 }
 
 /// The computed advice of an issue, and the difference that it is about.
@@ -91,37 +118,51 @@ fn advised(world: &World, code: IssueCode) -> Option<(Advice, Difference)> {
         IssueCode::ShortDelivery => &[DifferenceKind::Shortfall],
         IssueCode::ExcessDelivery => &[DifferenceKind::Excess],
         IssueCode::NetSaleDiffers => &[DifferenceKind::NetSale],
+        IssueCode::PaymentDiffers => &[DifferenceKind::NetPaid],
         _ => return None,
     };
+
     let comparison = world.service.comparison.as_ref()?;
-    let difference = comparison
-        .differences
-        .iter()
-        .find(|difference| kinds.contains(&difference.kind))?;
-    Some((
-        differences::advice(difference, comparison, &world.service.ledger)?,
-        difference.clone(),
-    ))
+    let mut differences = comparison.differences.iter();
+    let difference = differences.find(|difference| kinds.contains(&difference.kind))?;
+
+    let advice = differences::advice(difference, comparison, &world.service.ledger)?;
+    Some((advice, difference.clone()))
+}
+
+fn product_of(difference: &Difference) -> Option<Product> {
+    let name = difference.name.as_deref()?;
+    NAMES.iter().position(|other| *other == name)
 }
 
 /// Returns whether the advice can be followed in the shop.
 fn mend_shop(world: &mut World, advice: Advice, difference: &Difference) -> bool {
     let gap = whole(difference.gap());
-    let product = NAMES
-        .iter()
-        .position(|name| difference.name.as_deref() == Some(name));
     let before = world.shop.modified_at;
-    world.in_shop(Webhook::Once, |shop, tick| match (advice, product) {
-        (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
-        (Advice::ShipOrRemove | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
-        (Advice::RefundOrCancelCredit, _) => shop.refund(-gap, None, tick),
-        _ => {}
+
+    world.in_shop(Webhook::Once, |shop, tick| {
+        match (advice, product_of(difference)) {
+            (Advice::ShipOrRefund, Some(product)) => {
+                shop.refund(shop.prices[product], Some(product), tick);
+            }
+            (Advice::ShipOrRemove | Advice::TakeBackOrAdd, Some(product)) => {
+                shop.edit(product, gap);
+            }
+            (Advice::RefundOrCancelCredit, _) => shop.refund(-gap, None, tick),
+            _ => {}
+        }
     });
+
     world.shop.modified_at != before
 }
 
 fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
-    let sale = world.sale.as_mut().unwrap();
+    let gap = whole(difference.gap());
+    if difference.kind != DifferenceKind::NetPaid && undo_restore(world) {
+        return;
+    }
+
+    let sale = sale_of(world);
     match advice {
         Advice::ConfirmPayment => world.in_shop(Webhook::Once, |shop, tick| {
             shop.reopen();
@@ -130,75 +171,140 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
         Advice::StopDelivery => sale.is_stopped = true,
         Advice::ReleaseDelivery => sale.is_stopped = false,
         Advice::ShipOrRefund | Advice::ShipOrRemove => {
-            sale.restore_goods();
+            sale.undo_edits_of_goods();
             sale.ship(sale.missing());
         }
-        Advice::TakeBackOrAdd => match NAMES
-            .iter()
-            .position(|name| difference.name.as_deref() == Some(name))
-        {
+        Advice::TakeBackOrAdd => match product_of(difference) {
             Some(product) if sale.open[product] > 0 => sale.open[product] -= 1,
-            Some(product) => sale.returned[product] += whole(difference.gap()),
+            Some(product) => sale.returned[product] += gap,
             None => sale.edits.has_added_line = false,
         },
-        Advice::ReverseInvoice => sale.reverse_postings(),
-        Advice::RefundOrCancelCredit | Advice::CancelCredit => {
-            sale.edits.credit = 0;
-            sale.reverse_postings();
+        Advice::ReverseInvoice
+        | Advice::CancelCredit
+        | Advice::RefundOrCancelCredit
+        | Advice::CreditedTwice
+        | Advice::AddCredit => sale.credit(gap),
+        Advice::UndoChange => sale.undo_edits_of_books(),
+        Advice::InvoiceAgainOrRefund => sale.invoice(),
+        Advice::BookMissingMoney | Advice::RecordPayment | Advice::RemoveSurplusMoney => {
+            sale.books
+                .add_money(-gap, Journal::Bank, Memo::Sale(None), None);
         }
-        Advice::AddCredit => sale.edits.credit += whole(difference.gap()),
-        Advice::UndoChange | Advice::CreditedTwice => {
-            sale.edits = Edits {
-                dropped: sale.edits.dropped,
-                ..Edits::default()
-            };
-            sale.reverse_postings();
-        }
-        Advice::InvoiceAgainOrRefund => {
-            unreachable!("its staff link no credit note to the sale's lines")
-        }
-        Advice::RestorePayment | Advice::CancelOrMatchPayout | Advice::MovePayment => {
-            unreachable!("this ERP books no payments")
-        }
+        Advice::AssignBooking => assign_booking(world),
+        Advice::MovePayment => unreachable!("this ERP has one customer"),
     }
 }
 
-fn money(amount: i64) -> String {
-    format!(r#"{{"orderId":"1","amount":"{amount}","currency":"EUR","method":"transfer"}}"#)
+/// Gives a restored sale the lines and credits of the order's page again. Returns whether that has
+/// changed anything.
+fn undo_restore(world: &mut World) -> bool {
+    let Some(sale) = world.sale.as_mut().filter(|sale| sale.past.was_restored) else {
+        return false;
+    };
+    if sale.has_content_of(&world.service.ledger) {
+        return false;
+    }
+
+    sale.follow(&world.service.ledger);
+    true
 }
 
-/// Refunds in the shop if that allows the amount, and otherwise records a transfer at the desk.
+/// Deals with the first booking that the comparison has attributed to the order.
+fn assign_booking(world: &mut World) {
+    let comparison = world.service.comparison.as_ref().unwrap();
+    let id: Id = comparison.unassigned[0].number.parse().unwrap();
+
+    let movements = world.movements();
+    sale_of(world).assign_or_cancel(id, &movements);
+}
+
+/// Deals with the booking that stops a payout, or else books the payout by hand.
+fn clear_payout(world: &mut World) {
+    let movements = world.movements();
+    let sale = sale_of(world);
+
+    let books = &sale.books;
+    let unassigned = books.posted_money().find(|one| books.unassigned(one) < 0);
+    if let Some(id) = unassigned.map(|booking| booking.id) {
+        sale.assign_or_cancel(id, &movements);
+        return;
+    }
+
+    if let Some(payout) = stopped_payout(world) {
+        sale_of(world).enter(&payout, Journal::Bank, Link::NamesMovement);
+    }
+}
+
+/// The payout that the open issue asks for: "Book an outgoing payment of 10.00 EUR … with the memo
+/// 'refund 7'."
+fn stopped_payout(world: &World) -> Option<Movement> {
+    let issue = world.service.issues.open(IssueCode::PayoutStopped).next()?;
+    let text = issue.text();
+
+    let (_, rest) = text.split_once("outgoing payment of ")?;
+    let (amount, rest) = rest.split_once(' ')?;
+    let memo = rest.split('\'').nth(1)?;
+    Some(Movement {
+        name: memo.to_owned(),
+        amount: -whole(amount.parse().ok()?),
+    })
+}
+
+/// Refunds in the shop if that allows the amount, and otherwise by bank transfer.
 fn refund(world: &mut World, amount: i64) {
     if amount <= world.shop.refundable() {
         world.in_shop(Webhook::Once, |shop, tick| shop.refund(amount, None, tick));
     } else {
-        world.shop.cash -= amount;
-        let id = format!("desk {}", world.service.version);
-        world
-            .service
-            .apply(&LedgerEvent::Refunded(id, read(&money(amount))))
-            .unwrap();
+        record_transfer(world, -amount);
     }
+}
+
+/// Collects money by bank transfer, or returns an `amount` below zero, and records that at the desk.
+fn record_transfer(world: &mut World, amount: i64) {
+    let id = format!("desk {}", world.service.version);
+    let body = format!(
+        r#"{{"orderId":"1","amount":"{}","currency":"EUR","method":"transfer"}}"#,
+        amount.abs()
+    );
+    let (name, event) = if amount > 0 {
+        (id.clone(), LedgerEvent::Paid(id, read(&body)))
+    } else {
+        (name_of_payout(&id), LedgerEvent::Refunded(id, read(&body)))
+    };
+
+    world.shop.cash += amount;
+    world.transfers.push(Movement { name, amount });
+    world.service.apply(&event).unwrap();
 }
 
 /// Closes the issue, and makes the sale match the order's page.
 fn enter_by_hand(world: &mut World, issue: &Issue) {
-    let service = &mut world.service;
-    service
-        .issues
-        .0
-        .iter_mut()
-        .filter(|(other, _)| other == issue)
-        .for_each(|(_, state)| *state = IssueState::Closed);
-    count_booked_by_hand(&mut service.ledger, std::slice::from_ref(issue));
-    service.review();
-    let Some(sale) = &mut world.sale else { return };
+    world.service.close(issue);
+
+    let unbooked = world.movements().into_iter().find(|movement| {
+        let is_payment = movement.name == PAYMENT_NAME;
+        is_payment && issue.code == IssueCode::PaymentMismatch
+    });
+    let service = &world.service;
+    let Some(sale) = &mut world.sale else {
+        return;
+    };
+
+    if let Some(payment) = unbooked {
+        if !sale.has_booking_of(&payment.name) {
+            sale.enter(&payment, Journal::Bank, Link::NamesSale);
+        }
+        sale.past.left_to_staff.push(payment.name);
+    }
+
     for product in PRODUCTS {
         sale.returned[product] += (sale.kept(product) - world.shop.ordered[product]).max(0);
     }
-    sale.reverse_postings();
-    sale.is_stopped &=
-        service.ledger.awaits_payment() || (service.erp.amends && service.ledger.stop().is_some());
-    sale.is_stopped |= service.ledger.balance().is_fully_refunded();
-    sale.follow(&service.ledger);
+
+    let ledger = &service.ledger;
+    let is_held = ledger.awaits_payment() || (service.erp.amends && ledger.stop().is_some());
+    sale.is_stopped = (sale.is_stopped && is_held) || ledger.balance().is_fully_refunded();
+
+    sale.follow(ledger);
+    sale.undo_edits_of_books();
 }

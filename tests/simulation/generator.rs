@@ -24,17 +24,23 @@ pub enum Method {
 }
 
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub struct Setup {
     pub method: Method,
     pub ordered: Pieces,
-    /// Whether the ERP can change a sale, like Odoo. If not, it only follows its messages.
+    /// Whether the ERP can change a sale and reports its books, like Odoo. If not, it only follows
+    /// its messages, and the three options of the bookkeeping have no effect.
     pub erp_amends: bool,
     /// Whether a clerk follows the desk's advice at the end.
     pub has_clerk: bool,
     /// Where the advice offers both, whether the clerk changes the shop and not the ERP.
     pub prefers_shop: bool,
-    /// When the service invoices, if the ERP amends.
+    /// When the service invoices.
     pub invoice: Option<InvoiceWhen>,
+    /// Whether the service books the payments. If not, they are left to staff.
+    pub books_payments: bool,
+    /// Whether the service books the payouts of refunds.
+    pub pays_out: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +48,9 @@ pub enum Event {
     Pay,
     /// Changes a quantity by this much.
     Edit(Product, i64),
+    /// Changes the price of one piece by this much.
+    ChangePrice(Product, i64),
+    Discount(Discount),
     ChangeAddress,
     RefundAmount(i64),
     RefundPiece(Product),
@@ -60,8 +69,34 @@ pub enum Event {
     Return(Product),
     /// Posts the invoice and the credit notes.
     Invoice,
-    /// Only in an ERP whose books the service can read.
+    /// This event and those below happen only in an ERP whose books the service can read.
     EditInErp(ErpEdit),
+    /// Staff book money that the shop has received or paid out.
+    BookMoney(Direction, Link, Accuracy),
+    /// Staff cancel the service's payment, and enter it again in the same journal.
+    EnterPaymentAgain(Link),
+    /// The ERP returns to the state that it had this many events ago.
+    RestoreBackup(usize),
+}
+
+impl Event {
+    /// Whether the event can change what the shop's order costs after its refunds, without leaving
+    /// a date that shows when.
+    pub fn changes_amount_to_pay(self) -> bool {
+        matches!(
+            self,
+            Event::Edit(..) | Event::ChangePrice(..) | Event::Discount(_) | Event::DeleteRefund
+        )
+    }
+}
+
+/// How the shop's staff grant a discount.
+#[derive(Clone, Copy, Debug)]
+pub enum Discount {
+    /// A coupon, which lowers the price of every piece.
+    Coupon,
+    /// A fee below zero, which is a line of its own.
+    NegativeFee,
 }
 
 /// What the ERP's staff change on their own.
@@ -85,6 +120,39 @@ pub enum ErpEdit {
     Confirm,
 }
 
+/// Which money staff book.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// The customer's payment.
+    Incoming,
+    /// The payout of a refund.
+    Outgoing,
+}
+
+/// What ties a booking of staff to the sale. Each of them is on the sale's customer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Link {
+    /// Its memo is the sale's number and the name of the payment or payout, as in our own bookings.
+    NamesMovement,
+    /// Its memo is the sale's number.
+    NamesSale,
+    /// It has no memo, and is matched with the sale's posted documents as far as they are open.
+    Matched,
+    /// Nothing does.
+    Unnamed,
+}
+
+/// Whether staff book the right thing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Accuracy {
+    /// They book the oldest payment or payout that the ERP lacks.
+    Right,
+    /// They book that with one euro less.
+    WrongAmount,
+    /// They book the newest payment or payout that the ERP already has.
+    Twice,
+}
+
 /// What becomes of the snapshot that an event causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Webhook {
@@ -95,12 +163,78 @@ pub enum Webhook {
     Lost,
 }
 
+/// What becomes of the bookkeeping message that is sent just before an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BookingFault {
+    None,
+    /// The ERP books this many steps, and the response to the last of them is lost. The message is
+    /// tried again after the event.
+    LostResponse(usize),
+    /// The message is delivered in full, and once more after the event.
+    RepeatedMessage,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
     pub event: Event,
     pub webhook: Webhook,
     /// Whether the relay and the poll have not run since the event before.
     pub erp_lags: bool,
+    pub booking_fault: BookingFault,
+}
+
+impl Step {
+    /// The event without any disturbance.
+    pub fn plain(event: Event) -> Step {
+        Step {
+            event,
+            webhook: Webhook::Once,
+            erp_lags: false,
+            booking_fault: BookingFault::None,
+        }
+    }
+
+    fn generate(rng: &mut Rng) -> Step {
+        let mut step = Step::plain(event(rng));
+
+        if rng.bool() {
+            step.webhook = pick(rng, &[Webhook::Twice, Webhook::Late, Webhook::Lost]);
+        }
+        step.erp_lags = rng.u8(..4) == 0;
+        step.booking_fault = match rng.u8(..8) {
+            0..=1 => BookingFault::LostResponse(rng.usize(1..=3)),
+            2 => BookingFault::RepeatedMessage,
+            _ => BookingFault::None,
+        };
+
+        step
+    }
+
+    /// The same step with one disturbance less, in each possible way.
+    fn simplifications(self) -> Vec<Step> {
+        let mut simpler = Vec::new();
+
+        if self.webhook != Webhook::Once {
+            simpler.push(Step {
+                webhook: Webhook::Once,
+                ..self
+            });
+        }
+        if self.erp_lags {
+            simpler.push(Step {
+                erp_lags: false,
+                ..self
+            });
+        }
+        if self.booking_fault != BookingFault::None {
+            simpler.push(Step {
+                booking_fault: BookingFault::None,
+                ..self
+            });
+        }
+
+        simpler
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -111,56 +245,42 @@ pub struct Sequence {
 
 impl Sequence {
     pub fn generate(seed: u64) -> Sequence {
+        use InvoiceWhen::{Paid, Shipped};
+        use Method::{Card, CashOnDelivery, Transfer};
+
         let rng = &mut Rng::with_seed(seed);
         let setup = Setup {
-            method: pick(
-                rng,
-                &[
-                    Method::Card,
-                    Method::Card,
-                    Method::Transfer,
-                    Method::CashOnDelivery,
-                ],
-            ),
+            method: pick(rng, &[Card, Card, Transfer, CashOnDelivery]),
             ordered: [rng.i64(1..=3), rng.i64(0..=2)],
             erp_amends: rng.u8(..4) > 0,
             has_clerk: rng.bool(),
             prefers_shop: rng.bool(),
-            invoice: [
-                None,
-                None,
-                Some(InvoiceWhen::Shipped),
-                Some(InvoiceWhen::Paid),
-            ][(seed % 4) as usize],
+            invoice: pick(rng, &[None, Some(Shipped), Some(Paid)]),
+            books_payments: rng.u8(..4) > 0,
+            pays_out: rng.u8(..3) > 0,
         };
-        Sequence {
-            setup,
-            steps: (0..rng.usize(1..=MAX_EVENTS)).map(|_| step(rng)).collect(),
-        }
+
+        let length = rng.usize(1..=MAX_EVENTS);
+        let steps = (0..length).map(|_| Step::generate(rng)).collect();
+        Sequence { setup, steps }
     }
 
     /// The sequences with one step, or one disturbance, less.
     pub fn simplifications(&self) -> Vec<Sequence> {
         let mut simpler = Vec::new();
+
         for (index, step) in self.steps.iter().enumerate() {
-            let with = |other: &[Step]| Sequence {
-                setup: self.setup,
-                steps: [&self.steps[..index], other, &self.steps[index + 1..]].concat(),
-            };
-            simpler.push(with(&[]));
-            simpler.extend((step.webhook != Webhook::Once).then(|| {
-                with(&[Step {
-                    webhook: Webhook::Once,
-                    ..*step
-                }])
-            }));
-            simpler.extend(step.erp_lags.then(|| {
-                with(&[Step {
-                    erp_lags: false,
-                    ..*step
-                }])
-            }));
+            let mut shorter = self.clone();
+            shorter.steps.remove(index);
+            simpler.push(shorter);
+
+            for simpler_step in step.simplifications() {
+                let mut calmer = self.clone();
+                calmer.steps[index] = simpler_step;
+                simpler.push(calmer);
+            }
         }
+
         simpler
     }
 }
@@ -169,38 +289,32 @@ fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.usize(..choices.len())]
 }
 
-fn step(rng: &mut Rng) -> Step {
+fn event(rng: &mut Rng) -> Event {
+    use Event::{CancelAtDesk, CancelInErp, CancelInShop};
+
     let product = pick(rng, &PRODUCTS);
-    let event = match rng.u8(..33) {
-        0..=1 => Event::Pay,
-        2..=6 => Event::Edit(product, pick(rng, &[-2, -1, -1, 1, 2])),
-        7 => Event::ChangeAddress,
-        8..=9 => Event::RefundAmount(pick(rng, &[3, 10, 20, 30])),
-        10..=11 => Event::RefundPiece(product),
-        12 => Event::RefundRest,
-        13 => Event::DeleteRefund,
-        14 => Event::Hold,
-        15 => Event::Complete,
-        16..=17 => pick(
-            rng,
-            &[Event::CancelInShop, Event::CancelAtDesk, Event::CancelInErp],
-        ),
-        18..=20 => Event::Reopen,
-        21..=22 => Event::ShipPiece(product),
-        23..=24 => Event::ShipAll,
-        25..=26 => Event::Return(product),
-        27..=28 => Event::Invoice,
-        _ => Event::EditInErp(erp_edit(rng, product)),
-    };
-    let webhook = if rng.bool() {
-        Webhook::Once
-    } else {
-        pick(rng, &[Webhook::Twice, Webhook::Late, Webhook::Lost])
-    };
-    Step {
-        event,
-        webhook,
-        erp_lags: rng.u8(..4) == 0,
+    match rng.u8(..44) {
+        0..=2 => Event::Pay,
+        3..=7 => Event::Edit(product, pick(rng, &[-2, -1, -1, 1, 2])),
+        8 => Event::ChangePrice(product, pick(rng, &[-3, 2])),
+        9 => Event::Discount(pick(rng, &[Discount::Coupon, Discount::NegativeFee])),
+        10 => Event::ChangeAddress,
+        11..=13 => Event::RefundAmount(pick(rng, &[3, 10, 20, 30])),
+        14..=16 => Event::RefundPiece(product),
+        17 => Event::RefundRest,
+        18 => Event::DeleteRefund,
+        19 => Event::Hold,
+        20 => Event::Complete,
+        21..=22 => pick(rng, &[CancelInShop, CancelAtDesk, CancelInErp]),
+        23..=25 => Event::Reopen,
+        26..=27 => Event::ShipPiece(product),
+        28..=29 => Event::ShipAll,
+        30..=31 => Event::Return(product),
+        32..=33 => Event::Invoice,
+        34..=37 => Event::EditInErp(erp_edit(rng, product)),
+        38..=41 => booking_by_staff(rng),
+        42 => Event::EnterPaymentAgain(link(rng)),
+        _ => Event::RestoreBackup(rng.usize(1..=4)),
     }
 }
 
@@ -217,25 +331,39 @@ fn erp_edit(rng: &mut Rng, product: Product) -> ErpEdit {
     }
 }
 
+fn booking_by_staff(rng: &mut Rng) -> Event {
+    use Accuracy::{Right, Twice, WrongAmount};
+    use Direction::{Incoming, Outgoing};
+
+    let direction = pick(rng, &[Incoming, Outgoing, Outgoing]);
+    let accuracy = pick(rng, &[Right, Right, WrongAmount, Twice]);
+    Event::BookMoney(direction, link(rng), accuracy)
+}
+
+fn link(rng: &mut Rng) -> Link {
+    use Link::{Matched, NamesMovement, NamesSale, Unnamed};
+
+    pick(rng, &[NamesMovement, NamesSale, Matched, Unnamed])
+}
+
 impl fmt::Display for Sequence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "  {:?}", self.setup)?;
-        for Step {
-            event,
-            webhook,
-            erp_lags,
-        } in &self.steps
-        {
-            writeln!(
-                f,
-                "  {event:?}, webhook {webhook:?}{}",
-                if *erp_lags {
-                    ", while the ERP lags"
-                } else {
-                    ""
-                }
-            )?;
+
+        for step in &self.steps {
+            write!(f, "  {:?}", step.event)?;
+            if step.webhook != Webhook::Once {
+                write!(f, ", webhook {:?}", step.webhook)?;
+            }
+            if step.erp_lags {
+                write!(f, ", while the ERP lags")?;
+            }
+            if step.booking_fault != BookingFault::None {
+                write!(f, ", after {:?}", step.booking_fault)?;
+            }
+            writeln!(f)?;
         }
+
         Ok(())
     }
 }

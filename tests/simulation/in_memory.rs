@@ -1,38 +1,38 @@
 //! The service with its tables in memory. The planners, the ledger and the decisions are its own;
-//! this file only stands in for storage, idempotency keys and the relay.
+//! this module only stands in for storage, idempotency keys and the relay.
+
+mod erp_side;
 
 use std::time::Duration;
 
-use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest, InvoiceWhen};
-use connector::erp::mapping::Mappings;
+use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use connector::erp::{Capabilities, MessageType};
 use connector::shop::{Snapshot, Stage};
 use model::body::Body;
+use model::comparison::{Comparison, RecordedPayment};
 use model::ledger::{
-    CancelledBy, Comparison, Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent,
-    StoredLedger,
+    CancelledBy, Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent, StoredLedger,
 };
 use model::time::Timestamp;
 use order_service::id::OrderId;
-use order_service::issues::{Issue, IssueCode, IssueList, IssueState};
-use order_service::order::bookkeeping::{self, RecordingTimes};
-use order_service::order::decision::{self, OrderDecision};
-use order_service::order::differences;
+use order_service::issues::{Issue, IssueCode, IssueList, IssueState, booked_by_closing};
+use order_service::order::decision;
+use order_service::order::ledger::count_booked_by_hand;
 use order_service::problem::Code;
-use order_service::workers::erp_sync::plan as erp_plan;
+use order_service::store::order::booked_by_hand::ManualBooking;
 use order_service::workers::inbox::plan::{
     self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder, ShopFacts,
 };
-use rust_decimal::Decimal;
 
-use crate::erp::Sale;
+use crate::generator::Setup;
 use crate::shop::Shop;
+use crate::snapshot::PAYMENT_NAME;
 
 pub fn read<T: Body>(text: &str) -> T {
     T::read(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
 }
 
-/// A fault of version 0.2, planted to show that the simulation finds it.
+/// A fault that is planted to show that the simulation finds it. Version 0.2 had the first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// Every refund gets a credit note, also after the sale was reduced.
@@ -41,6 +41,20 @@ pub enum Bug {
     CancelsWhenMarkedRefunded,
     /// A shop that cancels is assumed to have returned the money.
     KeepsMoneyOfCancelledOrder,
+    /// A payout whose response was lost is booked again, without reading the sale first.
+    PaysOutTwice,
+    /// Only the first refund of an order is paid out.
+    MissesPayout,
+}
+
+/// A message to the ERP.
+struct Message {
+    kind: MessageType,
+    /// The ledger from which it was written.
+    ledger: Ledger,
+    releases_hold: bool,
+    /// The payment that it reports.
+    payment: Option<RecordedPayment>,
 }
 
 pub struct Service {
@@ -49,8 +63,6 @@ pub struct Service {
     pub comparison: Option<Comparison>,
     /// The last snapshot that was applied.
     pub snapshot: Snapshot,
-    /// The messages to the ERP, each with the ledger from which it was written.
-    pub outbox: Vec<OrderDecision>,
     /// Whether the shop has yet to be told of a cancellation.
     pub announces_cancellation: bool,
     pub version: i64,
@@ -58,8 +70,18 @@ pub struct Service {
     pub checked_version: i64,
     pub now: Timestamp,
     pub erp: Capabilities,
-    pub bookkeeping: Bookkeeping,
-    last_bookkeeping: Option<BookkeepingRequest>,
+    bookkeeping: Bookkeeping,
+    books_payments: bool,
+    payments: Vec<RecordedPayment>,
+    manual_bookings: Vec<ManualBooking>,
+    /// The open messages, apart from a bookkeeping request.
+    outbox: Vec<Message>,
+    /// The bookkeeping request that is still open. It is older than all of `outbox`.
+    open_request: Option<BookkeepingRequest>,
+    /// A request that has been delivered, and that is going to arrive once more.
+    repeated_request: Option<BookkeepingRequest>,
+    /// The newest message, if that is a bookkeeping request.
+    last_request: Option<BookkeepingRequest>,
     is_exported: bool,
     reopened_version: Option<i64>,
     shipped_at: Option<Timestamp>,
@@ -68,85 +90,116 @@ pub struct Service {
 }
 
 impl Service {
-    pub fn new(
-        shop: &Shop,
-        erp: Capabilities,
-        invoice: Option<InvoiceWhen>,
-        bug: Option<Bug>,
-    ) -> Service {
+    pub fn new(shop: &Shop, setup: Setup, bug: Option<Bug>) -> Service {
+        let mut erp = Capabilities {
+            reopens: true,
+            ..Capabilities::default()
+        };
+        let mut bookkeeping = Bookkeeping::default();
+        if setup.erp_amends {
+            erp = Capabilities::ALL;
+            bookkeeping.invoice = setup.invoice;
+            bookkeeping.pay_out_refunds = setup.pays_out;
+        }
+
         let snapshot = shop.snapshot();
         let mut service = Service {
             ledger: Ledger::new(snapshot.order.clone().unwrap()),
             issues: IssueList::default(),
             comparison: None,
             snapshot,
-            outbox: Vec::new(),
             announces_cancellation: false,
             version: 1,
             checked_version: 0,
             now: Timestamp::default(),
             erp,
-            bookkeeping: Bookkeeping {
-                invoice,
-                ..Bookkeeping::default()
-            },
-            last_bookkeeping: None,
+            bookkeeping,
+            books_payments: setup.erp_amends && setup.books_payments,
+            payments: Vec::new(),
+            manual_bookings: Vec::new(),
+            outbox: Vec::new(),
+            open_request: None,
+            repeated_request: None,
+            last_request: None,
             is_exported: false,
             reopened_version: None,
             shipped_at: None,
             used_keys: Vec::new(),
             bug,
         };
-        service.enqueue(MessageType::OrderCreated, service.ledger.clone());
+        service.export();
         service.recheck(shop);
         service
     }
 
-    fn enqueue(&mut self, message: MessageType, ledger: Ledger) {
-        self.outbox.push(OrderDecision {
-            ledger,
-            message: Some(message),
+    /// Queues a message that has the current ledger, and returns it for further details.
+    fn enqueue(&mut self, kind: MessageType) -> &mut Message {
+        self.last_request = None;
+        self.outbox.push(Message {
+            kind,
+            ledger: self.ledger.clone(),
             releases_hold: false,
-            by_hand: None,
+            payment: None,
         });
+        self.outbox.last_mut().unwrap()
     }
 
     /// Executes a command.
     pub fn apply(&mut self, event: &LedgerEvent) -> Result<(), LedgerRejection> {
-        let mut decision = decision::decide(&self.ledger, event, self.erp)?;
+        let decision = decision::decide(&self.ledger, event, self.erp)?;
+        let was_cancelled = self.ledger.state().is_cancelled();
+        self.ledger = decision.ledger;
         self.version += 1;
-        if decision.ledger.state().is_cancelled() != self.ledger.state().is_cancelled() {
-            self.announces_cancellation = decision
-                .ledger
-                .state()
+
+        let state = self.ledger.state();
+        if state.is_cancelled() != was_cancelled {
+            self.announces_cancellation = state
                 .cancelled_by()
                 .is_some_and(|by| by != CancelledBy::Shop);
         }
-        self.ledger = decision.ledger.clone();
-        if let Some(issue) = decision.by_hand.take() {
+        if let Some(issue) = decision.by_hand {
             decision::ask_operator(&mut self.issues, issue.subject(&self.version.to_string()));
         }
+
+        let mut payment = None;
+        if let LedgerEvent::Paid(name, paid) = event {
+            payment = Some(RecordedPayment {
+                name: name.clone(),
+                amount: paid.amount,
+            });
+            self.payments.extend(payment.clone());
+        }
+
         match decision.message {
-            _ if self.ledger.state().is_cancelled() && !self.is_exported => self.outbox.clear(),
+            _ if state.is_cancelled() && !self.is_exported => self.outbox.clear(),
             Some(MessageType::OrderCreated) => self.export(),
-            Some(_) => self.outbox.push(decision),
+            Some(kind) => {
+                let message = self.enqueue(kind);
+                message.releases_hold = decision.releases_hold;
+                message.payment = payment;
+            }
             None => {}
         }
+
         self.review();
         Ok(())
     }
 
-    /// Queues the order in place of its unsent messages, with its refunds behind it.
+    /// Queues the order in place of its unsent messages, with its payments and refunds behind it.
     fn export(&mut self) {
         self.outbox.clear();
-        self.enqueue(MessageType::OrderCreated, self.ledger.clone());
-        let whole = self.ledger.clone().into_stored();
-        for entry in &whole.refunds {
+        self.enqueue(MessageType::OrderCreated);
+
+        for payment in self.payments.clone() {
+            self.enqueue(MessageType::PaymentReceived).payment = Some(payment);
+        }
+
+        for entry in self.ledger.refunds().to_vec() {
             let with_one_refund = Ledger::from_stored(StoredLedger {
-                refunds: vec![entry.clone()],
-                ..whole.clone()
+                refunds: vec![entry],
+                ..self.ledger.clone().into_stored()
             });
-            self.enqueue(MessageType::RefundCreated, with_one_refund);
+            self.enqueue(MessageType::RefundCreated).ledger = with_one_refund;
         }
     }
 
@@ -291,6 +344,7 @@ impl Service {
             corrected_at: None,
             has_corrected_address: false,
             has_only_old_refunds: false,
+            manual_bookings: self.manual_bookings.clone(),
         }
     }
 
@@ -302,7 +356,9 @@ impl Service {
             InboxCommand::Create => unreachable!("the order is imported"),
             InboxCommand::Replace(_) => self.apply(&LedgerEvent::Replaced(Box::new(read(body))))?,
             InboxCommand::Amend(_) => self.apply(&LedgerEvent::Amended(Box::new(read(body))))?,
-            InboxCommand::Pay => self.apply(&LedgerEvent::Paid(String::new(), read(body)))?,
+            InboxCommand::Pay => {
+                self.apply(&LedgerEvent::Paid(PAYMENT_NAME.to_owned(), read(body)))?;
+            }
             InboxCommand::Refund(id) => {
                 self.apply(&LedgerEvent::Refunded(id.clone(), read(body)))?;
             }
@@ -327,124 +383,20 @@ impl Service {
         Ok(())
     }
 
-    /// Delivers the outbox. Refunds have a queue of their own, so other messages overtake them.
-    pub fn relay(&mut self, sale: &mut Option<Sale>) {
-        let mut outbox = std::mem::take(&mut self.outbox);
-        outbox.sort_by_key(|queued| queued.message.is_some_and(MessageType::is_refund));
-        for queued in outbox {
-            let sale = sale.get_or_insert_with(|| Sale::new(queued.ledger.order()));
-            self.deliver(&queued, sale);
-        }
-    }
-
-    fn deliver(&mut self, queued: &OrderDecision, sale: &mut Sale) {
-        let message = queued.message.unwrap();
-        match message {
-            MessageType::OrderCreated => {
-                self.is_exported = true;
-                self.apply(&LedgerEvent::State(StateEvent::Exported))
-                    .unwrap();
-                sale.is_stopped = queued.ledger.awaits_payment()
-                    || (self.erp.amends && self.ledger.stop().is_some());
-                return;
+    /// Closes an issue, as an operator does with *Done*.
+    pub fn close(&mut self, issue: &Issue) {
+        for (stored, state) in &mut self.issues.0 {
+            if stored == issue {
+                *state = IssueState::Closed;
             }
-            MessageType::OrderCancelled => {
-                let outcome = sale
-                    .cancel(self.bookkeeping.invoice == Some(InvoiceWhen::Paid))
-                    .map_or(StateEvent::CancelDeclined, |()| StateEvent::CancelConfirmed);
-                sale.is_stopped |= self.erp.amends;
-                return self.apply(&LedgerEvent::State(outcome)).unwrap();
-            }
-            MessageType::OrderReopened => {
-                sale.is_cancelled = false;
-                sale.is_stopped = queued.ledger.awaits_payment();
-            }
-            MessageType::PaymentReceived if !queued.releases_hold => return,
-            MessageType::PaymentReceived => sale.is_stopped = false,
-            MessageType::RefundCreated => {
-                sale.refund(self.as_sent(&queued.ledger).refunds().last().unwrap());
-            }
-            _ => {}
-        }
-        if self.erp.amends {
-            sale.is_stopped = self.ledger.stop().is_some();
-            sale.follow(&self.as_sent(&self.ledger));
-        }
-    }
-
-    fn as_sent(&self, ledger: &Ledger) -> Ledger {
-        if self.bug != Some(Bug::CreditsRepayments) {
-            return ledger.clone();
         }
 
-        let mut stored = ledger.clone().into_stored();
-        for entry in &mut stored.refunds {
-            entry.split.repaid = Decimal::ZERO;
+        if let Some(booking) = booked_by_closing(issue) {
+            count_booked_by_hand(&mut self.ledger, std::slice::from_ref(&booking));
+            self.manual_bookings.push(booking);
         }
-        Ledger::from_stored(stored)
-    }
-
-    pub fn poll(&mut self, sale: &Sale) {
-        let facts = erp_plan::SaleFacts {
-            order_id: OrderId::from("1"),
-            ledger: self.ledger.clone(),
-            mappings: Mappings::default(),
-            erased: false,
-            is_current: self.outbox.is_empty(),
-            payments: Vec::new(),
-        };
-        for action in erp_plan::plan(&sale.report(self.erp.amends), &facts) {
-            let event = match action {
-                erp_plan::Action::Ship(shipment) => {
-                    self.shipped_at.get_or_insert(self.now);
-                    LedgerEvent::Shipped(shipment)
-                }
-                erp_plan::Action::Return(returns) => LedgerEvent::Returned(returns),
-                erp_plan::Action::Fulfil => LedgerEvent::Fulfilled,
-                erp_plan::Action::Cancel => LedgerEvent::State(StateEvent::CancelledInErp),
-                erp_plan::Action::Track(..) => unreachable!("parcels have no tracking numbers"),
-                erp_plan::Action::Raise(_) => unreachable!("every parcel is recorded"),
-                erp_plan::Action::Compare(comparison) => {
-                    differences::review(
-                        &mut self.issues,
-                        &comparison,
-                        &self.ledger,
-                        self.erp,
-                        false,
-                    );
-                    self.comparison = Some(*comparison);
-                    continue;
-                }
-            };
-            self.apply(&event).unwrap();
-        }
+        self.version += 1;
         self.review();
-    }
-
-    /// Sends the bookkeeping request that the last comparison calls for, and compares again.
-    pub fn do_bookkeeping(&mut self, sale: &mut Sale) {
-        let history = RecordingTimes {
-            order_at: self.now,
-            refunds: Vec::new(),
-        };
-        if !self.outbox.is_empty() {
-            return;
-        }
-
-        let Some(comparison) = &self.comparison else {
-            return;
-        };
-        let planned = bookkeeping::plan(self.bookkeeping, &history, &self.ledger, comparison);
-        if planned.is_none() || planned == self.last_bookkeeping {
-            return;
-        }
-        self.last_bookkeeping = planned;
-        if self.bookkeeping.is_invoice_due(&self.ledger)
-            && Some(sale.net().into()) == self.ledger.balance().net_sale()
-        {
-            sale.post();
-            self.poll(sale);
-        }
     }
 
     pub fn differs(&self) -> bool {

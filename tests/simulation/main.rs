@@ -1,8 +1,9 @@
 //! Simulates orders from their purchase to the books, without a database.
 //!
 //! A seed gives a sequence of events in a shop, in an ERP and at the desk. Between the two systems
-//! run the service's own planners and decisions. At the end an oracle, which reads only the shop
-//! and the ERP, checks three properties: no silence, no false alarm, and advice that works.
+//! run the service's own planners and decisions, including those about invoices and payouts. At the
+//! end an oracle, which reads only the shop and the ERP, checks three properties: no silence, no
+//! false alarm, and advice that works. It also checks that the service has booked nothing twice.
 //!
 //! `SEQUENCES` sets how many are played, and `SEED` the first seed.
 
@@ -11,6 +12,7 @@ mod erp;
 mod generator;
 mod in_memory;
 mod oracle;
+mod regressions;
 mod shop;
 mod snapshot;
 mod world;
@@ -19,7 +21,7 @@ use std::num::NonZero;
 use std::ops::Range;
 use std::thread;
 
-use generator::{Event, Sequence, Setup, Step, Webhook};
+use generator::{Event, Sequence, Step};
 use in_memory::Bug;
 use oracle::Difference::TooFewGoods;
 use oracle::Violation;
@@ -30,26 +32,25 @@ fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>)
     for step in &sequence.steps {
         world.play(*step);
     }
-    let mut verdict = judge(&mut world, sequence.setup);
+    let mut verdict = judge(&mut world);
+
     // An ERP without readable books shows that a delivery lacks goods only when it has left.
     if !sequence.setup.erp_amends
         && let Err(Violation::Silence(TooFewGoods) | Violation::AdviceFails(TooFewGoods)) = verdict
     {
-        world.play(Step {
-            event: Event::ShipAll,
-            webhook: Webhook::Once,
-            erp_lags: false,
-        });
-        verdict = judge(&mut world, sequence.setup);
+        world.play(Step::plain(Event::ShipAll));
+        verdict = judge(&mut world);
     }
+
     (world, verdict)
 }
 
-fn judge(world: &mut World, setup: Setup) -> Result<(), Violation> {
+fn judge(world: &mut World) -> Result<(), Violation> {
     world.catch_up();
     oracle::check_issues(world)?;
-    if setup.has_clerk {
-        clerk::follow_advice(world, setup.prefers_shop);
+
+    if world.setup.has_clerk {
+        clerk::follow_advice(world);
         oracle::check_agreement(world)?;
     }
     Ok(())
@@ -112,49 +113,34 @@ fn shop_and_erp_agree_or_an_issue_says_what_to_do() {
     );
 }
 
-#[test]
-fn an_edit_during_a_full_refund_arrives_when_that_refund_is_deleted() {
-    use Event::{ChangeAddress, DeleteRefund, Edit, RefundRest, ShipAll};
-    let any = Sequence::generate(0).setup;
-    let setup = Setup {
-        method: generator::Method::Card,
-        ordered: [3, 2],
-        erp_amends: true,
-        has_clerk: true,
-        ..any
-    };
-    let events = [
-        ShipAll,
-        Edit(0, 2),
-        RefundRest,
-        Edit(1, -2),
-        ChangeAddress,
-        DeleteRefund,
-    ];
-    let steps = events
-        .map(|event| Step {
-            event,
-            webhook: Webhook::Once,
-            erp_lags: false,
-        })
-        .into();
-    assert_eq!(play(&Sequence { setup, steps }, None).1, Ok(()));
+/// Plants a bug, and returns how the shortest of the first sequences that find it fails.
+fn violation_with(bug: Bug) -> Violation {
+    let found = failures(0..20_000, Some(bug));
+    let (seed, shortest) = found
+        .iter()
+        .min_by_key(|(_, sequence)| sequence.steps.len())
+        .expect("it is found");
+    let violation = play(shortest, Some(bug)).1.unwrap_err();
+    println!("{bug:?} is found with seed {seed}, as {violation:?}:\n{shortest}");
+
+    assert!(shortest.steps.len() <= 3, "{bug:?}");
+    assert_eq!(play(shortest, None).1, Ok(()), "without {bug:?}");
+    violation
 }
 
 #[test]
 fn planted_bugs_are_found_and_shrunk() {
-    for bug in [
-        Bug::CreditsRepayments,
-        Bug::CancelsWhenMarkedRefunded,
-        Bug::KeepsMoneyOfCancelledOrder,
-    ] {
-        let found = failures(0..20_000, Some(bug));
-        let (seed, shortest) = found
-            .iter()
-            .min_by_key(|(_, sequence)| sequence.steps.len())
-            .expect("it is found");
-        println!("{bug:?} is found with seed {seed}:\n{shortest}");
-        assert!(shortest.steps.len() <= 3, "{bug:?}");
-        assert_eq!(play(shortest, None).1, Ok(()), "without {bug:?}");
-    }
+    violation_with(Bug::CreditsRepayments);
+    violation_with(Bug::CancelsWhenMarkedRefunded);
+    violation_with(Bug::KeepsMoneyOfCancelledOrder);
+}
+
+#[test]
+fn a_planted_double_payout_is_found() {
+    assert_eq!(violation_with(Bug::PaysOutTwice), Violation::PaidOutTwice);
+}
+
+#[test]
+fn a_planted_missing_payout_is_found() {
+    assert_eq!(violation_with(Bug::MissesPayout), Violation::MoneyNotBooked);
 }

@@ -1,41 +1,47 @@
-//! Compares the shop with the ERP. It knows nothing of credits and repayments: only the money in
-//! the bank, the books, and the goods.
+//! Compares the shop with the ERP, and judges the service's issues by the result.
+//!
+//! The oracle knows nothing of credits and repayments: only the money in the bank, the books, and
+//! the goods. Of the service it reads only the codes of the open issues.
+
+mod goods;
+mod money;
 
 use order_service::issues::IssueCode;
 
-use crate::erp::Sale;
-use crate::generator::PRODUCTS;
-use crate::shop::{Shop, Status, price};
+use crate::erp::ErpSale;
+use crate::erp::books::Document;
+use crate::shop::{Shop, Status};
 use crate::world::World;
-
-/// The issues that claim a difference in money or goods.
-const ABOUT_THE_BALANCE: [IssueCode; 7] = [
-    IssueCode::DeliveryDiffers,
-    IssueCode::ExcessDelivery,
-    IssueCode::NetSaleDiffers,
-    IssueCode::PaidNotRefunded,
-    IssueCode::PaymentDue,
-    IssueCode::GoodsReturned,
-    IssueCode::ShortDelivery,
-];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Difference {
     /// The books do not have what the customer has paid, or is going to.
-    Money,
+    NetSale,
+    /// Staff, or a restore, have made the books differ from the sale as it was sent.
+    EditedBooks,
+    /// The ERP's payments and payouts are not the money in the bank.
+    NetPaid,
     /// The order is cancelled on one side only.
     Status,
     /// The sale has other lines than the order, or the open delivery another address.
     Content,
     /// The customer gets less than the money is for.
     TooFewGoods,
-    /// Goods leave that are not ordered, refunded, or have to wait.
+    /// Goods leave that are not ordered, or are refunded.
     TooManyGoods,
+    /// Goods leave although the order has to wait, or is refunded in full.
+    GoodsTooEarly,
+    /// The ERP has lost a shipment, and may send its goods again.
+    LostShipment,
+    /// The ERP has lost an invoice that the customer has.
+    LostInvoice,
+    /// The service is to invoice, and a delivered order is not invoiced.
+    NotInvoiced,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// Shop and ERP differ, and no issue is open.
+    /// Shop and ERP differ, and no open issue concerns that difference.
     Silence(Difference),
     /// They agree, and an issue says that they do not.
     FalseAlarm(IssueCode),
@@ -43,88 +49,156 @@ pub enum Violation {
     AdviceFails(Difference),
     /// An issue outlasts its advice.
     IssueStays(IssueCode),
-    /// The service is to invoice, and a delivered order has neither an invoice nor an issue.
-    NotInvoiced,
+    /// The service has paid out money that was booked already, or that has never left.
+    PaidOutTwice,
+    /// A payment or a payout is missing or wrong, although only the service has booked money.
+    MoneyNotBooked,
+    /// The service has sent a second invoice in place of a lost one.
+    InvoicedTwice,
+    /// The service is to match, and has left open items that cancel each other out.
+    NotMatched,
 }
 
-fn difference(shop: &Shop, sale: Option<&Sale>) -> Option<Difference> {
-    let price_paid = price_paid(shop);
-    let Some(sale) = sale.filter(|sale| !sale.is_cancelled) else {
-        let keeps_goods =
-            sale.is_some_and(|sale| PRODUCTS.iter().any(|&product| sale.kept(product) > 0));
-        return first([
-            (
-                shop.cash != 0 || sale.is_some_and(|sale| sale.net() != 0),
-                Difference::Money,
-            ),
-            (shop.is_active() && price_paid > 0, Difference::Status),
-            (
-                keeps_goods && shop.refunds.is_empty(),
-                Difference::TooManyGoods,
-            ),
-        ]);
-    };
-    // An edit in the ERP can happen to equal an unpaid rest. That is two differences, not none.
-    if sale.net() != sale.net_as_sent() {
-        return Some(Difference::Money);
+impl Difference {
+    /// Whether an issue with this code tells an operator of this difference, or of its cause.
+    fn is_concern_of(self, code: IssueCode) -> bool {
+        use Difference as D;
+        use IssueCode as C;
+
+        let concerns: &[Difference] = match code {
+            // The comparison's issues. A line that is missing or surplus changes the net sale too.
+            C::NetSaleDiffers => &[D::NetSale, D::EditedBooks],
+            C::ShortDelivery => &[D::TooFewGoods, D::Content, D::NetSale, D::EditedBooks],
+            C::ExcessDelivery => &[D::TooManyGoods, D::Content, D::NetSale, D::EditedBooks],
+            C::DeliveryDiffers | C::GoodsStopped => &[D::GoodsTooEarly, D::TooFewGoods],
+            C::PaymentDiffers | C::PayoutStopped => &[D::NetPaid],
+            C::ShipmentMissing => &[D::LostShipment, D::TooFewGoods, D::TooManyGoods, D::Content],
+            C::InvoiceMissing => &[D::LostInvoice],
+            C::InvoicingIncomplete => &[D::NotInvoiced],
+
+            // The ledger's issues. The goods of an underpaid order wait.
+            C::PaidNotRefunded => &[D::NetSale],
+            C::PaymentDue => &[D::NetSale, D::TooFewGoods, D::GoodsTooEarly],
+
+            // An ERP may credit a return by itself, so its books are judged only after the return.
+            C::GoodsReturned => &[D::TooFewGoods, D::EditedBooks],
+
+            // One side has ended the order, so all that the other side still has differs.
+            C::CancelRejected
+            | C::CancelledAfterShipping
+            | C::RefundedButShipped
+            | C::ReopenedInErp
+            | C::ReopenWaiting => &[
+                D::Status,
+                D::NetSale,
+                D::EditedBooks,
+                D::Content,
+                D::TooFewGoods,
+                D::TooManyGoods,
+                D::GoodsTooEarly,
+                D::NotInvoiced,
+            ],
+
+            // Something has not reached the ERP.
+            C::ChangeRejected => &[
+                D::Content,
+                D::NetSale,
+                D::TooFewGoods,
+                D::TooManyGoods,
+                D::GoodsTooEarly,
+            ],
+            C::RefundDeleted => &[D::NetSale, D::NetPaid, D::TooFewGoods, D::TooManyGoods],
+            // A full refund would have stopped the goods.
+            C::RefundNotSent => &[D::NetSale, D::NetPaid, D::TooManyGoods, D::GoodsTooEarly],
+            C::PaymentMismatch => &[D::NetSale, D::NetPaid, D::TooFewGoods],
+
+            _ => &[],
+        };
+        concerns.contains(&self)
     }
-    let is_leaving = sale.ready() != [0, 0];
-    if price_paid <= 0 {
-        return first([
-            (sale.net() != price_paid, Difference::Money),
-            (is_leaving, Difference::TooManyGoods),
-        ]);
+}
+
+/// All that differs between the shop and the ERP.
+fn differences(world: &World) -> Vec<Difference> {
+    let shop = &world.shop;
+    let mut found = match &world.sale {
+        Some(sale) if !sale.is_cancelled => differences_from_active_sale(shop, sale),
+        sale => differences_from_no_sale(shop, sale.as_ref()),
+    };
+
+    if let Some(sale) = &world.sale
+        && world.setup.erp_amends
+    {
+        found.extend(those_that_apply([
+            (money::differs(world, sale), Difference::NetPaid),
+            (
+                goods::is_shipment_lost(shop, sale),
+                Difference::LostShipment,
+            ),
+            (sale.lacks_lost_invoice(), Difference::LostInvoice),
+        ]));
+
+        // The service invoices only what is proven, so any other difference comes first.
+        if found.is_empty() && world.setup.invoice.is_some() && lacks_invoice(sale) {
+            found.push(Difference::NotInvoiced);
+        }
     }
-    let waits = shop.awaits_transfer() || (shop.status == Status::OnHold && shop.paid_at.is_some());
-    let coming = if waits { sale.open } else { sale.ready() };
-    let goods = PRODUCTS.map(|product| sale.kept(product) + coming[product]);
-    // After a reduction, a refund's quantity may be the piece that was struck.
-    let most = |product: usize| {
-        let counts_refunds = !shop.was_reduced && coming[product] > 0;
-        shop.ordered[product]
-            - if counts_refunds {
-                shop.refunded_pieces(product)
-            } else {
-                0
-            }
-    };
-    // A refund without quantities can be for returned pieces, and for no others.
-    let least = |product: usize| {
-        shop.ordered[product] - shop.refunded_pieces(product) - sale.returned[product]
-    };
-    first([
-        (shop.status == Status::Cancelled, Difference::Status),
-        (sale.net() != price_paid, Difference::Money),
-        (
-            sale.ordered != shop.ordered || (is_leaving && sale.address != shop.address),
-            Difference::Content,
-        ),
-        (price(goods) < price_paid, Difference::TooFewGoods),
-        (
-            !shop.was_reduced && price_of_unrefunded(shop, sale) < price_paid,
-            Difference::TooFewGoods,
-        ),
-        (
-            PRODUCTS
-                .iter()
-                .any(|&product| goods[product] < least(product)),
-            Difference::TooFewGoods,
-        ),
-        (
-            PRODUCTS
-                .iter()
-                .any(|&product| goods[product] > most(product)),
-            Difference::TooManyGoods,
-        ),
-        (waits && is_leaving, Difference::TooManyGoods),
-        (sale.edits.has_added_line, Difference::TooManyGoods),
-        (
-            shop.awaits_transfer() && PRODUCTS.iter().any(|&product| sale.kept(product) > 0),
-            Difference::TooManyGoods,
-        ),
+
+    found
+}
+
+/// The differences from an ERP that has cancelled the sale, or has never had it.
+fn differences_from_no_sale(shop: &Shop, sale: Option<&ErpSale>) -> Vec<Difference> {
+    let is_invoiced = sale.is_some_and(|sale| sale.net() != 0);
+    let expects_goods = shop.is_active() && price_paid(shop) > 0;
+    let keeps_unrefunded_goods = sale.is_some_and(goods::has_any) && shop.refunds.is_empty();
+
+    those_that_apply([
+        (shop.cash != 0 || is_invoiced, Difference::NetSale),
+        (expects_goods, Difference::Status),
+        (keeps_unrefunded_goods, Difference::TooManyGoods),
     ])
 }
 
+fn differences_from_active_sale(shop: &Shop, sale: &ErpSale) -> Vec<Difference> {
+    let is_leaving = sale.ready() != [0, 0];
+
+    let has_other_price = ![sale.net(), sale.net_as_sent()].contains(&price_paid(shop));
+
+    // An edit in the ERP can happen to equal an unpaid rest. That is two differences, not none.
+    let mut found = those_that_apply([
+        (has_other_price, Difference::NetSale),
+        (sale.net() != sale.net_as_sent(), Difference::EditedBooks),
+    ]);
+
+    // The order is refunded in full, and the customer may keep what has left.
+    if price_paid(shop) <= 0 {
+        found.extend(is_leaving.then_some(Difference::GoodsTooEarly));
+        return found;
+    }
+
+    // A backup can have a line that was refunded, and has since been removed. Only the goods and
+    // the books that follow from its lines count.
+    let has_other_lines = sale.ordered != shop.ordered && !sale.past.was_restored;
+    let has_other_address = is_leaving && sale.address != shop.address;
+    found.extend(those_that_apply([
+        (shop.status == Status::Cancelled, Difference::Status),
+        (has_other_lines || has_other_address, Difference::Content),
+        (goods::are_too_few(shop, sale), Difference::TooFewGoods),
+        (goods::are_too_many(shop, sale), Difference::TooManyGoods),
+        (goods::are_too_early(shop, sale), Difference::GoodsTooEarly),
+    ]));
+    found
+}
+
+fn those_that_apply<const N: usize>(checks: [(bool, Difference); N]) -> Vec<Difference> {
+    checks
+        .into_iter()
+        .filter_map(|(applies, difference)| applies.then_some(difference))
+        .collect()
+}
+
+/// What the customer has paid and not got back, or is going to pay.
 fn price_paid(shop: &Shop) -> i64 {
     if shop.paid_at.is_some() {
         shop.cash
@@ -133,64 +207,114 @@ fn price_paid(shop: &Shop) -> i64 {
     }
 }
 
-/// The price of the customer's goods, without those that a refund names: a refunded book that the
-/// customer keeps does not make up for a returned mug.
-fn price_of_unrefunded(shop: &Shop, sale: &Sale) -> i64 {
-    price(PRODUCTS.map(|product| {
-        (sale.kept(product) + sale.open[product])
-            .min(shop.ordered[product] - shop.refunded_pieces(product))
-    }))
+fn lacks_invoice(sale: &ErpSale) -> bool {
+    let is_delivered = !sale.is_cancelled && !sale.parcels.is_empty() && sale.open == [0, 0];
+    is_delivered && !is_all_posted(sale)
 }
 
-fn lacks_invoice(sale: &Sale) -> bool {
-    !sale.is_cancelled
-        && !sale.parcels.is_empty()
-        && sale.open == [0, 0]
-        && sale.invoiced < price(sale.ordered)
+fn is_all_posted(sale: &ErpSale) -> bool {
+    sale.to_invoice() == 0 && sale.books.documents.iter().all(Document::is_posted)
 }
 
-fn first<const N: usize>(checks: [(bool, Difference); N]) -> Option<Difference> {
-    checks
-        .into_iter()
-        .find_map(|(differs, difference)| differs.then_some(difference))
+/// What the service must never do, whatever issues it raises about it.
+fn check_bookings(world: &World) -> Result<(), Violation> {
+    let Some(sale) = world.sale.as_ref().filter(|_| world.setup.erp_amends) else {
+        return Ok(());
+    };
+
+    if sale.past.is_invoiced_twice {
+        return Err(Violation::InvoicedTwice);
+    }
+    if money::is_paid_out_twice(world, sale) {
+        return Err(Violation::PaidOutTwice);
+    }
+    if money::is_left_to_service(world, sale) && money::differs(world, sale) {
+        return Err(Violation::MoneyNotBooked);
+    }
+    Ok(())
+}
+
+/// Whether an open issue with this code claims a difference that does not exist.
+fn is_false_alarm(
+    code: IssueCode,
+    world: &World,
+    found: &[Difference],
+    open: &[IssueCode],
+) -> bool {
+    /// The issues that claim a difference in the net sale or in goods.
+    const ABOUT_THE_BALANCE: [IssueCode; 7] = [
+        IssueCode::DeliveryDiffers,
+        IssueCode::ExcessDelivery,
+        IssueCode::NetSaleDiffers,
+        IssueCode::PaidNotRefunded,
+        IssueCode::PaymentDue,
+        IssueCode::GoodsReturned,
+        IssueCode::ShortDelivery,
+    ];
+
+    let Some(sale) = &world.sale else {
+        return found.is_empty() && ABOUT_THE_BALANCE.contains(&code);
+    };
+
+    let shop = &world.shop;
+
+    match code {
+        IssueCode::PaymentDiffers => money::is_right(world, sale),
+        IssueCode::PayoutStopped => {
+            !found.contains(&Difference::NetPaid) && !money::has_unassigned_payout(sale)
+        }
+        IssueCode::ShipmentMissing => sale.lost_pieces() == [0, 0],
+        IssueCode::InvoiceMissing => !sale.has_lost_invoice(),
+        IssueCode::InvoicingIncomplete => is_all_posted(sale) && !money::lacks_matching(world),
+
+        // After a reduction the oracle cannot tell which of a refund's quantities count. And goods
+        // have come back even if a restore has lost their return.
+        IssueCode::GoodsReturned
+            if goods::lacks_unrefunded_pieces(shop, sale, price_paid(shop))
+                || sale.has_lost_return() =>
+        {
+            false
+        }
+
+        // Staff who are asked for something else have not finished, so the figures may be in flux.
+        _ => found.is_empty() && open.iter().all(|code| ABOUT_THE_BALANCE.contains(code)),
+    }
 }
 
 /// No silence, and no false alarm.
 pub fn check_issues(world: &World) -> Result<(), Violation> {
-    let open: Vec<IssueCode> = world
-        .service
-        .open_issues()
-        .iter()
-        .map(|issue| issue.code)
-        .collect();
-    let has_nothing_else_to_do = open.iter().all(|code| ABOUT_THE_BALANCE.contains(code));
-    match (difference(&world.shop, world.sale.as_ref()), open.first()) {
-        (None, None)
-            if world.service.bookkeeping.invoice.is_some()
-                && world.sale.as_ref().is_some_and(lacks_invoice) =>
-        {
-            Err(Violation::NotInvoiced)
+    check_bookings(world)?;
+
+    let issues = world.service.open_issues();
+    let open: Vec<IssueCode> = issues.iter().map(|issue| issue.code).collect();
+    let found = differences(world);
+
+    for difference in &found {
+        if !open.iter().any(|code| difference.is_concern_of(*code)) {
+            return Err(Violation::Silence(*difference));
         }
-        (Some(difference), None) => Err(Violation::Silence(difference)),
-        // After a reduction the oracle cannot tell which of a refund's quantities count.
-        (None, Some(IssueCode::GoodsReturned))
-            if world.sale.as_ref().is_some_and(|sale| {
-                price_of_unrefunded(&world.shop, sale) < price_paid(&world.shop)
-            }) =>
-        {
-            Ok(())
-        }
-        (None, Some(code)) if has_nothing_else_to_do => Err(Violation::FalseAlarm(*code)),
-        _ => Ok(()),
     }
+    for code in &open {
+        if is_false_alarm(*code, world, &found, &open) {
+            return Err(Violation::FalseAlarm(*code));
+        }
+    }
+
+    if open.is_empty() && money::lacks_matching(world) {
+        return Err(Violation::NotMatched);
+    }
+    Ok(())
 }
 
 /// Advice works.
 pub fn check_agreement(world: &World) -> Result<(), Violation> {
+    check_bookings(world)?;
+
     if let Some(issue) = world.service.open_issues().first() {
         return Err(Violation::IssueStays(issue.code));
     }
-    difference(&world.shop, world.sale.as_ref())
-        .map(Violation::AdviceFails)
-        .map_or(Ok(()), Err)
+    if let Some(difference) = differences(world).first() {
+        return Err(Violation::AdviceFails(*difference));
+    }
+    Ok(())
 }

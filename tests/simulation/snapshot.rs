@@ -10,7 +10,15 @@ use model::time::Timestamp;
 
 use crate::generator::{Method, PRODUCTS, Product};
 use crate::in_memory::read;
-use crate::shop::{NAMES, PRICES, Refund, SHIPPING, Shop, Status, price};
+use crate::shop::{NAMES, Refund, SHIPPING, Shop, Status};
+
+/// The reference of the shop's payment.
+pub const PAYMENT_NAME: &str = "1";
+
+/// What follows the sale's number in the memo of a refund's payout.
+pub fn name_of_payout(refund_id: &str) -> String {
+    format!("refund {refund_id}")
+}
 
 pub fn time(tick: i64) -> Timestamp {
     Timestamp::default() + TimeDelta::minutes(tick)
@@ -56,11 +64,11 @@ impl Shop {
             created_at: Some(time(0)),
             modified_at: Some(time(self.modified_at)),
             order: Ok(self.order()),
-            total: Currency::from_code("EUR").map(|euro| (price(self.ordered).into(), euro)),
+            total: Currency::from_code("EUR").map(|euro| (self.total().into(), euro)),
             payment: self.paid_at.map(|tick| ShopPayment {
                 paid_at: time(tick),
                 method: format!("{:?}", self.method),
-                reference: "1".to_owned(),
+                reference: PAYMENT_NAME.to_owned(),
                 deferred: self.method != Method::Card,
             }),
             refund_ids: self
@@ -79,16 +87,25 @@ impl Shop {
                 r#"{{"customerId":"c","currency":"EUR","pricesIncludeTax":true,"totals":{{"gross":"0"}},
                 "shippingAddress":{{"city":"0"}},"payment":{{"method":"any"}},"items":[
                 {{"lineId":"mug","sku":"mug","qty":"1"}},{{"lineId":"book","sku":"book","qty":"1"}},
-                {{"lineId":"post","kind":"shipping","qty":"1","total":"{SHIPPING}"}}]}}"#
+                {{"lineId":"post","kind":"shipping","qty":"1","total":"{SHIPPING}"}},
+                {{"lineId":"fee","kind":"discount","qty":"1"}}]}}"#
             ))
         });
+
         let mut order = TEMPLATE.clone();
         for product in PRODUCTS {
-            order.items[product].qty = self.ordered[product].into();
-            order.items[product].total = Some((self.ordered[product] * PRICES[product]).into());
+            let qty = self.ordered[product];
+            order.items[product].qty = qty.into();
+            order.items[product].total = Some((qty * self.prices[product]).into());
+        }
+        if self.discount == 0 {
+            order.items.pop();
+        } else {
+            order.items.last_mut().unwrap().total = Some((-self.discount).into());
         }
         order.items.retain(|line| !line.qty.is_zero());
-        order.totals.as_mut().unwrap().gross = Some(price(self.ordered).into());
+
+        order.totals.as_mut().unwrap().gross = Some(self.total().into());
         order.shipping_address.as_mut().unwrap().city = Some(self.address.to_string());
         order.payment.as_mut().unwrap().hold_until_paid = self.awaits_transfer().then_some(true);
         order

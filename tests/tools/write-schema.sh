@@ -31,6 +31,9 @@ run() {
     PGOPTIONS="-c client_min_messages=warning" "$bin/psql" --no-psqlrc --quiet --tuples-only --no-align \
         --set=ON_ERROR_STOP=1 --single-transaction --host="$home" --username=postgres --dbname=postgres --file="$1"
 }
+
+# A migration may change Diesel's list of applied migrations.
+echo 'CREATE TABLE __diesel_schema_migrations (version TEXT)' | run -
 for migration in migrations/postgres/*/up.sql; do
     run "$migration" >/dev/null
 done

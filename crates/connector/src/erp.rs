@@ -8,6 +8,7 @@ use clap::{ArgMatches, Command};
 use model::json;
 use model::ledger::Ledger;
 use model::order::Order;
+use model::sale::Sale;
 use model::time::Timestamp;
 use url::Url;
 
@@ -35,7 +36,7 @@ pub mod units;
 pub mod value;
 pub mod webhook;
 
-pub use changes::{ChangedSale, Changes};
+pub use changes::{ChangeQuery, Changes};
 pub use listing::{Listed, Listing};
 use mapping::{Candidate, Source};
 pub use message::{Content, Notice, RefundNotice};
@@ -52,13 +53,14 @@ pub trait Driver: Send + Sync {
         true
     }
 
-    /// Whether the gateway implements [`Gateway::changes`]. Other ERPs send shipments as commands.
+    /// Whether the gateway implements [`Gateway::changes`] and [`Gateway::sales`]. Other ERPs send
+    /// shipments as commands.
     fn is_polled(&self) -> bool {
         false
     }
 
-    /// Whether polled sales have their [books](ChangedSale::books), and the gateway implements
-    /// [`Gateway::sales`]. The orders of any other ERP are not checked.
+    /// Whether polled sales have their [books](Sale::books). The orders of any other ERP are not
+    /// checked.
     fn reports_books(&self) -> bool {
         false
     }
@@ -193,19 +195,19 @@ pub trait Gateway: Send + Sync {
         Ok(Listing::CannotList)
     }
 
-    /// Lists one page of our sales whose state, deliveries or books changed from `since` on. `after` is 0,
-    /// or [`Changes::next`] of the previous page.
-    async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
-        let _ = (since, after);
+    /// Lists one page of the records that have changed, each with the sales that it concerns. This
+    /// runs in every poll, so it must be cheap.
+    async fn changes(&self, query: ChangeQuery<'_>) -> Result<Changes, Failure> {
+        let _ = query;
         Ok(Changes::default())
     }
 
-    /// Reads our sales with up to [`PAGE`](changes::PAGE) references, changed or not. A sale is left
-    /// out only if the ERP does not show it.
-    async fn sales(&self, references: &[String]) -> Result<Vec<ChangedSale>, Failure> {
+    /// Reads in full our sales with up to [`PAGE`](changes::PAGE) references. A sale is left out
+    /// only if the ERP does not show it.
+    async fn sales(&self, references: &[String]) -> Result<Vec<Sale>, Failure> {
         let _ = references;
         Err(Failure::Misconfigured(
-            "this kind of ERP does not report its books".to_owned(),
+            "this kind of ERP does not report its sales".to_owned(),
         ))
     }
 

@@ -14,7 +14,6 @@ use crate::shipment::Shipment;
 mod balance;
 mod booked_by_hand;
 mod books;
-mod comparison;
 mod event;
 mod goods;
 mod payment_status;
@@ -23,15 +22,11 @@ mod state;
 mod stop;
 mod stored;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use balance::Balance;
 pub use booked_by_hand::BookedByHand;
 pub use books::{Books, Document, DocumentKind};
-pub use comparison::{
-    ComparedLine, ComparedPayment, Comparison, Difference, DifferenceKind, Dispatch, ErpGoods,
-    ErpSale,
-};
 pub use event::{LedgerEvent, LedgerRejection};
 pub use goods::{Fulfilment, Goods, Returns};
 pub use payment_status::PaymentStatus;
@@ -87,13 +82,21 @@ impl Ledger {
         self.paid
     }
 
+    /// The part of a payment booked by hand that exceeds the order's total. The ERP has that money,
+    /// but it is not part of [`Ledger::paid`] until an edit raises the total.
+    #[must_use]
+    pub fn paid_ahead(&self) -> Decimal {
+        self.paid_ahead
+    }
+
     /// The refunds, oldest first.
     #[must_use]
     pub fn refunds(&self) -> &[RefundEntry] {
         &self.refunds
     }
 
-    /// The `lineId`s that edits have removed, reduced or made cheaper after the payment.
+    /// The `lineId`s that edits have removed or reduced after the payment. An empty text stands for
+    /// an edit that has lowered only prices.
     #[must_use]
     pub fn lowered_lines(&self) -> &BTreeSet<String> {
         &self.lowered_lines

@@ -1,6 +1,8 @@
 //! The value types of the order service: JSON, request bodies, money, orders. No I/O.
 
 pub mod body;
+pub mod booking;
+pub mod comparison;
 pub mod email;
 pub mod json;
 pub mod ledger;
@@ -9,6 +11,7 @@ pub mod order;
 pub mod payment;
 pub mod recipient;
 pub mod refund;
+pub mod sale;
 pub mod shipment;
 pub mod time;
 pub mod tolerance;

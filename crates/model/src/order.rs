@@ -21,6 +21,12 @@ mod totals;
 /// The maximum number of lines in an order.
 pub const MAX_LINES: usize = 1_000;
 
+/// Whether a unit code means pieces, which an ERP counts in the product's own unit.
+#[must_use]
+pub fn counts_pieces(code: &str) -> bool {
+    ["C62", "H87", "EA"].contains(&code)
+}
+
 type Id = Text<1, 64>;
 type Code = Text<0, 64>;
 type Name = Text<0, 255>;

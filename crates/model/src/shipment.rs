@@ -65,13 +65,15 @@ crate::body! {
     }
 }
 
-/// The URL is rendered as a link, so only HTTP and HTTPS are allowed.
+/// A tracking URL is rendered as a link, so only HTTP and HTTPS are allowed.
+pub(crate) fn is_web_address(text: &str) -> bool {
+    Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()))
+}
+
 fn check_tracking_url(body: &Json, violations: &mut Violations) {
-    let is_address =
-        |text: &str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
     if body
         .text("trackingUrl")
-        .is_some_and(|text| !is_address(text))
+        .is_some_and(|text| !is_web_address(text))
     {
         violations.add(
             "/trackingUrl",

@@ -13,12 +13,17 @@ use model::time::Timestamp;
 use serde_json::{Value, json};
 use url::Url;
 
-use super::SALE;
-use super::cache::{Cache, is_cacheable};
-use super::options::Options;
-use super::transient::is_crash;
+use crate::options::Options;
+use crate::record::SALE;
 
+mod cache;
 mod rpc;
+mod transient;
+mod version;
+
+use cache::{Cache, is_cacheable};
+use transient::is_crash;
+pub(crate) use transient::is_transient;
 
 /// Fits a page of changed sales with a thousand lines each.
 const MAX_RESPONSE: usize = 8 * 1024 * 1024;
@@ -38,14 +43,14 @@ fn idempotent_import() -> Value {
 
 /// What the gateways of one connection have learnt about its Odoo. Clones share it.
 #[derive(Clone, Default)]
-pub(super) struct Shared {
+pub(crate) struct Shared {
     cache: Cache,
     login: Arc<Mutex<Option<Arc<rpc::Login>>>>,
 }
 
 /// One Odoo database, accessed with one API key.
 #[derive(Clone)]
-pub(super) struct Api {
+pub(crate) struct Api {
     client: Client,
     base: Url,
     database: String,
@@ -60,7 +65,7 @@ pub(super) struct Api {
 
 /// The result of a call whose outcome is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     /// The method's return value.
     Done(Json),
     /// Nothing was changed. Holds Odoo's error message.
@@ -69,7 +74,7 @@ pub(super) enum Reply {
 
 impl Reply {
     /// The result of reading `what`.
-    pub(super) fn done(self, what: &str) -> Result<Json, Failure> {
+    pub(crate) fn done(self, what: &str) -> Result<Json, Failure> {
         match self {
             Reply::Done(result) => Ok(result),
             Reply::Rejected(text) => Err(Failure::Misconfigured(format!(
@@ -79,7 +84,7 @@ impl Reply {
     }
 
     /// The id of an import's first record, new or not. Odoo takes it from its database.
-    pub(super) fn imported_id(&self) -> Option<i64> {
+    pub(crate) fn imported_id(&self) -> Option<i64> {
         let Reply::Done(result) = self else {
             return None;
         };
@@ -90,9 +95,9 @@ impl Reply {
 /// A reply with the time on Odoo's clock, unless it is from the cache.
 type Dated = (Reply, Option<Timestamp>);
 
-/// An entry of Odoo's external id cache. It can be wrong for our records: see [`super::lookup`].
+/// An entry of Odoo's external id cache. It can be wrong for our records: see [`crate::lookup`].
 #[derive(Clone, Copy)]
-pub(super) enum Cached {
+pub(crate) enum Cached {
     Id(i64),
     /// The external id exists, but its record is not visible.
     Hidden,
@@ -100,11 +105,11 @@ pub(super) enum Cached {
 }
 
 /// An import row: column names and values.
-pub(super) type Row = Vec<(&'static str, String)>;
+pub(crate) type Row = Vec<(&'static str, String)>;
 
 impl Api {
     /// `base` is the URL of Odoo's web interface.
-    pub(super) fn new(
+    pub(crate) fn new(
         client: &Client,
         base: Url,
         options: &Options,
@@ -125,18 +130,18 @@ impl Api {
     }
 
     /// A copy that reads master data and rights again.
-    pub(super) fn fresh(&self) -> Api {
+    pub(crate) fn fresh(&self) -> Api {
         let mut api = self.clone();
         api.shared.cache = self.cache().fresh();
         api
     }
 
-    pub(super) fn cache(&self) -> &Cache {
+    pub(crate) fn cache(&self) -> &Cache {
         &self.shared.cache
     }
 
     /// A copy for the attempt at `now`.
-    pub(super) fn at(&self, now: Timestamp) -> Api {
+    pub(crate) fn at(&self, now: Timestamp) -> Api {
         Api {
             now: Some(now),
             ..self.clone()
@@ -144,7 +149,7 @@ impl Api {
     }
 
     /// The page of a record in Odoo's web interface.
-    pub(super) async fn page(&self, model: &str, id: i64) -> Result<Url, Failure> {
+    pub(crate) async fn page(&self, model: &str, id: i64) -> Result<Url, Failure> {
         let Some(fragment) = self
             .login()
             .await?
@@ -168,7 +173,7 @@ impl Api {
     }
 
     /// Calls a method that may write. Fails with [`Failure::Unknown`] if it may have.
-    pub(super) async fn call(
+    pub(crate) async fn call(
         &self,
         model: &str,
         method: &str,
@@ -178,7 +183,7 @@ impl Api {
     }
 
     /// Like [`Api::call`], and also returns the time on Odoo's clock.
-    pub(super) async fn call_dated(
+    pub(crate) async fn call_dated(
         &self,
         model: &str,
         method: &str,
@@ -191,7 +196,7 @@ impl Api {
     }
 
     /// The company that gets the sales: the API user's default.
-    pub(super) async fn company_id(&self) -> Result<i64, Failure> {
+    pub(crate) async fn company_id(&self) -> Result<i64, Failure> {
         let defaults = self
             .call_in_any_company(SALE, "default_get", json!({"fields": ["company_id"]}))
             .await;
@@ -202,7 +207,7 @@ impl Api {
         id.ok_or_else(|| Failure::NotDelivered("the ERP's response names no company".to_owned()))
     }
 
-    pub(super) async fn call_in_any_company(
+    pub(crate) async fn call_in_any_company(
         &self,
         model: &str,
         method: &str,
@@ -266,7 +271,7 @@ impl Api {
     }
 
     /// Describes a field, if Odoo has one of this very name and the API user may read it.
-    pub(super) async fn field(&self, model: &str, name: &str) -> Result<Option<Json>, Failure> {
+    pub(crate) async fn field(&self, model: &str, name: &str) -> Result<Option<Json>, Failure> {
         let query = json!({"allfields": [name], "attributes": ["type", "digits", "readonly"]});
         Ok(self
             .call_read_only(model, "fields_get", &query)
@@ -277,7 +282,7 @@ impl Api {
     }
 
     /// Calls a read-only method.
-    pub(super) async fn call_read_only(
+    pub(crate) async fn call_read_only(
         &self,
         model: &str,
         method: &str,
@@ -289,7 +294,7 @@ impl Api {
     }
 
     /// The records that match a domain.
-    pub(super) async fn search(
+    pub(crate) async fn search(
         &self,
         model: &str,
         domain: Value,
@@ -305,7 +310,7 @@ impl Api {
         records(reply, model)
     }
 
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &self,
         model: &str,
         id: i64,
@@ -318,7 +323,7 @@ impl Api {
     }
 
     /// Resolves the external id `(module, name)`.
-    pub(super) async fn cached(&self, module: &str, name: &str) -> Result<Cached, Failure> {
+    pub(crate) async fn cached(&self, module: &str, name: &str) -> Result<Cached, Failure> {
         let query = json!({"module": module, "xml_id": name});
         match self
             .call_read_only("ir.model.data", "check_object_reference", &query)
@@ -338,7 +343,7 @@ impl Api {
     }
 
     /// Imports all rows or none. A record whose external id already exists is left unchanged.
-    pub(super) async fn load(&self, model: &str, rows: &[Row]) -> Result<Reply, Failure> {
+    pub(crate) async fn load(&self, model: &str, rows: &[Row]) -> Result<Reply, Failure> {
         let mut columns: Vec<&str> = Vec::new();
         for (column, _) in rows.iter().flatten() {
             if !columns.contains(column) {
@@ -441,7 +446,7 @@ fn rejection(message: String) -> Result<Reply, Failure> {
     }
 }
 
-pub(super) fn records(reply: Reply, model: &str) -> Result<Vec<Json>, Failure> {
+pub(crate) fn records(reply: Reply, model: &str) -> Result<Vec<Json>, Failure> {
     match reply.done(model)? {
         Json::Array(records) => Ok(records),
         _ => Err(Failure::NotDelivered(format!(

@@ -1,274 +1,387 @@
-//! Polling for sales orders whose state, deliveries or books have changed. The number of requests
-//! for a page does not grow with what its sales contain.
-
-use std::collections::BTreeSet;
+//! Lists the records that have changed in Odoo, each with the sales that it may concern.
+//!
+//! A sale's own `write_date` says little: Odoo leaves it alone when a delivery gets a tracking
+//! number, or an invoice is paid. So the list follows five kinds of record for the whole company,
+//! with one request for each. [`leads`] finds the sales of the records that are new to the poll.
+//!
+//! Matching needs no list of its own. It changes the stored `amount_residual` of both journal
+//! items, and Odoo dates a record anew for a computed field too. A deleted record cannot be listed,
+//! and is left to the daily checks.
 
 use connector::Failure;
-use connector::erp::changes::{PAGE, SoldLine};
-use connector::erp::value::{id, records};
-use connector::erp::{ChangedSale, Changes};
+use connector::erp::changes::{Change, ChangeQuery, Changes, Concerns, Mark};
+use connector::erp::value::{id, records, text};
 use model::json::Json;
 use model::time::Timestamp;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
-use super::api::{self, Reply};
-use super::catalogue::Units;
-use super::converge::DOCUMENT;
-use super::external_id::ExternalId;
-use super::lookup::{ids, is_named};
-use super::payment::PAYMENT;
-use super::{SALE, SALE_LINE, Session, state};
+use crate::record::{DOCUMENT, JOURNAL_ITEM, PAYMENT, PICKING, SALE, booking_day, is_set, state};
+use crate::session::Session;
+use crate::{read, rights};
 
-mod books;
-mod goods;
-mod payments;
+mod leads;
 
-use books::{Booked, CUSTOMER_DOCUMENTS, Invoicing};
-use goods::Transfers;
-use payments::Payments;
+use leads::{Leads, Payer, SaleFinder};
 
-/// Odoo's datetime format, in UTC.
+/// Odoo's format of a time, which is in UTC.
 const TIME: &str = "%Y-%m-%d %H:%M:%S";
 
-/// How many changed documents, and how many payments, a poll follows. The daily pass finds the rest.
-const MAX_BOOKINGS: usize = 2_000;
+/// The most records of one kind on a page.
+const PAGE: usize = 500;
 
-/// What is read once for all sales of a page.
-struct Details {
-    /// The external ids of their lines.
-    line_names: Json,
-    units: Units,
-    documents: Vec<Booked>,
-    payments: Option<Payments>,
+/// A kind of record that the list follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Sale,
+    /// A delivery order or a return.
+    Transfer,
+    /// An invoice or a credit note.
+    Document,
+    Payment,
+    /// An item of a journal entry that moves a customer's money.
+    JournalItem,
 }
 
-impl Session<'_> {
-    pub(super) async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
-        let changed = json!(["write_date", ">=", since.format(TIME).to_string()]);
-        let sees_payments = self.sees_payments().await?;
-        let domain = json!([
-            ["id", ">", after],
-            ["origin", "!=", false],
-            "|",
-            changed,
-            "|",
-            ["picking_ids", "any", [changed]],
-            [
-                "name",
-                "in",
-                self.with_changed_books(&changed, sees_payments).await?
-            ],
-        ]);
-        let (rows, erp_time) = self.read_sales(&domain, Some(PAGE)).await?;
-        Ok(Changes::page(
-            &rows,
-            self.our_sales(&rows, sees_payments).await?,
-            erp_time,
-        ))
-    }
+/// A kind of record whose list goes on after this id.
+type Position = (Kind, i64);
 
-    pub(super) async fn sales(&self, references: &[String]) -> Result<Vec<ChangedSale>, Failure> {
-        let (rows, _) = self
-            .read_sales(&json!([["origin", "in", references]]), None)
-            .await?;
-        self.our_sales(&rows, self.sees_payments().await?).await
-    }
+/// Lists one page. It has up to [`PAGE`] records of each kind whose list has not ended.
+pub(crate) async fn list(
+    session: &Session<'_>,
+    query: ChangeQuery<'_>,
+) -> Result<Changes, Failure> {
+    // Without this right the list would be incomplete in silence, and the poll would skip the rest.
+    rights::check_sees_all_sales(session).await?;
 
-    /// The names of the sales whose documents or payments have changed. Odoo does not date a sale
-    /// anew for that, and knows no link from it to a payment, or to a credit note without its goods.
-    async fn with_changed_books(
-        &self,
-        changed: &Value,
-        sees_payments: bool,
-    ) -> Result<BTreeSet<String>, Failure> {
-        let newest = async |model: &str, kind: Value, field: &str| {
-            let domain = json!([changed, kind, [field, "!=", false]]);
-            let query = json!({"domain": domain, "fields": [field], "order": "write_date desc", "limit": MAX_BOOKINGS});
-            api::records(
-                self.api
-                    .call_read_only(model, "search_read", &query)
-                    .await?,
-                model,
-            )
-        };
-        let documents = newest(
-            DOCUMENT,
-            json!(["move_type", "in", CUSTOMER_DOCUMENTS]),
-            "invoice_origin",
-        )
-        .await?;
-        let mut names: BTreeSet<String> = documents
-            .iter()
-            .flat_map(books::origins)
-            .map(str::to_owned)
-            .collect();
-        if sees_payments {
-            let payments =
-                newest(PAYMENT, json!(["partner_type", "=", "customer"]), "memo").await?;
-            names.extend(
-                payments
-                    .iter()
-                    .flat_map(payments::sale_names)
-                    .map(str::to_owned),
-            );
+    let positions = match query.cursor {
+        Some(cursor) => read_cursor(cursor)?,
+        None => first_positions(session).await?,
+    };
+
+    let mut page = Changes::default();
+    let mut new_records = Vec::new();
+    let mut next_positions = Vec::new();
+
+    for (kind, after) in positions {
+        let (rows, erp_time) = changed_records(session, kind, query.since, after).await?;
+        page.erp_time = page.erp_time.or(erp_time);
+
+        if let Some(last) = rows.get(PAGE - 1).and_then(|row| id(row, &["id"])) {
+            next_positions.push((kind, last));
         }
-        Ok(names)
-    }
 
-    async fn read_sales(
-        &self,
-        domain: &Value,
-        limit: Option<usize>,
-    ) -> Result<(Vec<Json>, Option<Timestamp>), Failure> {
-        // Without this right the list is silently incomplete, and the cursor would skip the rest.
-        self.check_sees_all_sales().await?;
-        let stock_move = json!({"picking_id": {}, "product_id": {}, "state": {}, "quantity": {}, "product_uom_qty": {},
-            "location_usage": {}, "location_dest_usage": {}, "location_final_id": {"fields": {"usage": {}}},
-            "move_dest_ids": {}});
-        let line = json!({"product_uom_qty": {}, "qty_delivered": {}, "product_uom_id": {},
-            "price_unit": {}, "discount": {}, "tax_ids": {}, "price_total": {}, "is_downpayment": {},
-            "product_id": {"fields": {"default_code": {}, "name": {}, "type": {}, "invoice_policy": {}}},
-            "move_ids": {"fields": stock_move}});
-        let sale = json!({"name": {}, "origin": {}, "client_order_ref": {}, "state": {}, "delivery_status": {},
-            "amount_total": {}, "currency_id": {"fields": {"decimal_places": {}}}, "invoice_ids": {},
-            "partner_invoice_id": {"fields": {"commercial_partner_id": {}}},
-            "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
-        self.read_nested(SALE, domain, &sale, limit).await
-    }
-
-    async fn our_sales(
-        &self,
-        rows: &[Json],
-        sees_payments: bool,
-    ) -> Result<Vec<ChangedSale>, Failure> {
-        let names = self.names_of(SALE, &ids(rows)).await?;
-        // A copy of the sale, or another tenant's sale, can have the same origin.
-        let is_ours = |row: &&Json| {
-            let name = self.external_id(row.text("origin").unwrap_or_default());
-            id(row, &["id"]).is_some_and(|id| is_named(&names, id, &name))
-        };
-        let ours: Vec<&Json> = rows.iter().filter(is_ours).collect();
-        if ours.is_empty() {
-            return Ok(Vec::new());
-        }
-        let line_ids: Vec<i64> = ours
-            .iter()
-            .flat_map(|row| ids(records(row, "order_line")))
-            .collect();
-        let details = Details {
-            documents: self.documents_of(&ours).await?,
-            payments: if sees_payments {
-                Some(self.payments_of(&ours).await?)
-            } else {
-                None
-            },
-            line_names: self.names_of(SALE_LINE, &line_ids).await?,
-            units: Units::all(self).await?,
-        };
-        Ok(ours
-            .into_iter()
-            .map(|sale| self.changed_sale(sale, &details))
-            .collect())
-    }
-
-    fn changed_sale(&self, sale: &Json, details: &Details) -> ChangedSale {
-        let reference = sale.text("origin").unwrap_or_default();
-        let transfers = Transfers::of(sale);
-        let invoicing = Invoicing::of(sale, &transfers, &details.documents);
-        let books = invoicing.books();
-        let sold_line = |line: &Json| {
-            let sold = transfers.sold_line(line, &details.units)?;
-            let name = details
-                .line_names
-                .text(&sold.id.to_string())
-                .unwrap_or_default();
-            Some(SoldLine {
-                line_id: ExternalId::part_after(name, &[self.tenant, "line", reference]),
-                ..sold
-            })
-        };
-        ChangedSale {
-            reference: reference.to_owned(),
-            cancelled: state(sale) == "cancel",
-            is_finished: transfers.is_finished(),
-            lines: records(sale, "order_line")
-                .iter()
-                .filter_map(sold_line)
-                .collect(),
-            returns: transfers
-                .returns
-                .iter()
-                .filter_map(|picking| picking.text("name"))
-                .map(str::to_owned)
-                .collect(),
-            dispatch: transfers.dispatch(self.options.sales.target),
-            invoiced_on_release: invoicing.on_release(&books),
-            books: Some(books),
-            payments: details
-                .payments
-                .as_ref()
-                .map(|all| all.of(sale, self.tenant, invoicing.customer())),
-            possible_duplicates: details
-                .payments
-                .as_ref()
-                .map(|all| all.possible_duplicates(sale, self.tenant))
-                .unwrap_or_default(),
-            parcels: transfers.parcels,
-        }
-    }
-
-    /// Reads records with those that they link to, in one transaction, oldest first.
-    pub(super) async fn read_nested(
-        &self,
-        model: &str,
-        domain: &Value,
-        fields: &Value,
-        limit: Option<usize>,
-    ) -> Result<(Vec<Json>, Option<Timestamp>), Failure> {
-        let query = json!({"domain": domain, "specification": fields, "order": "id", "limit": limit, "count_limit": limit});
-        let (response, erp_time) = self.read_dated(model, "web_search_read", &query).await?;
-        match response.get("records").and_then(Json::as_array) {
-            Some(rows) if limit.is_none_or(|limit| rows.len() <= limit) => {
-                Ok((rows.to_vec(), erp_time))
+        for row in &rows {
+            let mark = kind.mark(row)?;
+            if !query.known.contains(&mark) {
+                new_records.push((mark, kind.concerns(row), kind.leads(row)));
             }
-            _ => Err(Failure::NotDelivered(format!(
-                "the ERP's response is not a list of {model}"
-            ))),
         }
     }
 
-    /// The fields to fetch of a delivery. The carrier exists only if delivery methods are enabled.
-    async fn parcel_fields(&self) -> Result<Value, Failure> {
-        let place = json!({"fields": {"usage": {}}});
-        let mut fields = json!({"name": {}, "state": {}, "note": {}, "date_done": {}, "location_id": place, "location_dest_id": place});
-        let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
-        if self
-            .read_dated("stock.picking", "fields_get", &query)
-            .await?
-            .0
-            .get("carrier_id")
-            .is_some()
-        {
-            fields["carrier_id"] = json!({"fields": {"name": {}}});
-            (
-                fields["carrier_tracking_ref"],
-                fields["carrier_tracking_url"],
-            ) = (json!({}), json!({}));
-        }
-        Ok(fields)
+    let all_leads: Vec<&Leads> = new_records.iter().map(|(_, _, leads)| leads).collect();
+    let mut finder = SaleFinder::for_leads(session, &all_leads).await?;
+    for (mark, concerns, leads) in new_records {
+        page.changes.push(Change {
+            mark,
+            references: finder.references(session, leads).await?,
+            concerns,
+        });
     }
 
-    async fn read_dated(
-        &self,
-        model: &str,
-        method: &str,
-        query: &Value,
-    ) -> Result<(Json, Option<Timestamp>), Failure> {
-        match self.api.call_dated(model, method, query).await? {
-            (Reply::Done(response), erp_time) => Ok((response, erp_time)),
-            (Reply::Rejected(message), _) => Err(Failure::Misconfigured(format!(
-                "could not read {model} from the ERP: {message}"
-            ))),
+    page.warnings = finder.into_warnings();
+    page.next = write_cursor(&next_positions);
+    Ok(page)
+}
+
+/// The start of each kind's list. Money is left out if the API user may not see it.
+async fn first_positions(session: &Session<'_>) -> Result<Vec<Position>, Failure> {
+    let sees_money = read::is_accountant(session).await?;
+
+    let kinds = Kind::ALL
+        .into_iter()
+        .filter(|kind| sees_money || !kind.is_money());
+    Ok(kinds.map(|kind| (kind, 0)).collect())
+}
+
+/// A cursor such as `sale.order:500,account.move:1730`, or `None` if all lists have ended.
+fn write_cursor(positions: &[Position]) -> Option<String> {
+    if positions.is_empty() {
+        return None;
+    }
+
+    let parts: Vec<String> = positions
+        .iter()
+        .map(|(kind, after)| format!("{}:{after}", kind.model()))
+        .collect();
+    Some(parts.join(","))
+}
+
+fn read_cursor(cursor: &str) -> Result<Vec<Position>, Failure> {
+    let positions: Option<Vec<Position>> = cursor.split(',').map(read_position).collect();
+
+    positions.ok_or_else(|| {
+        Failure::Misconfigured("invalid cursor for the ERP's list of changes".to_owned())
+    })
+}
+
+fn read_position(part: &str) -> Option<Position> {
+    let (model, after) = part.split_once(':')?;
+    let kind = Kind::ALL.into_iter().find(|kind| kind.model() == model)?;
+    Some((kind, after.parse().ok()?))
+}
+
+/// One page of the changed records of a kind, ordered by id, and the time on Odoo's clock.
+async fn changed_records(
+    session: &Session<'_>,
+    kind: Kind,
+    since: Timestamp,
+    after: i64,
+) -> Result<(Vec<Json>, Option<Timestamp>), Failure> {
+    let mut domain = vec![
+        json!(["write_date", ">=", since.format(TIME).to_string()]),
+        json!(["id", ">", after]),
+    ];
+    domain.extend(kind.domain().as_array().into_iter().flatten().cloned());
+
+    let mut fields = kind.fields();
+    fields["write_date"] = json!({});
+
+    // Tracking numbers exist only if delivery methods are enabled.
+    if kind == Kind::Transfer && session.api.field(PICKING, "carrier_id").await?.is_some() {
+        fields["carrier_tracking_ref"] = json!({});
+    }
+
+    let model = kind.model();
+    let query = json!({
+        "domain": domain,
+        "specification": fields,
+        "order": "id",
+        "limit": PAGE,
+        "count_limit": PAGE,
+    });
+    let (reply, erp_time) = session
+        .api
+        .call_dated(model, "web_search_read", &query)
+        .await?;
+
+    match reply.done(model)?.get("records").and_then(Json::as_array) {
+        Some(rows) if rows.len() <= PAGE => Ok((rows.to_vec(), erp_time)),
+        _ => Err(Failure::NotDelivered(format!(
+            "the ERP's response is not a list of {model}"
+        ))),
+    }
+}
+
+impl Kind {
+    const ALL: [Kind; 5] = [
+        Kind::Sale,
+        Kind::Transfer,
+        Kind::Document,
+        Kind::Payment,
+        Kind::JournalItem,
+    ];
+
+    fn model(self) -> &'static str {
+        match self {
+            Kind::Sale => SALE,
+            Kind::Transfer => PICKING,
+            Kind::Document => DOCUMENT,
+            Kind::Payment => PAYMENT,
+            Kind::JournalItem => JOURNAL_ITEM,
+        }
+    }
+
+    fn is_money(self) -> bool {
+        matches!(self, Kind::Payment | Kind::JournalItem)
+    }
+
+    /// Selects the records that can concern one of our sales.
+    fn domain(self) -> Value {
+        // Our sales have the order's reference as their origin.
+        let has_origin = json!(["origin", "!=", false]);
+
+        match self {
+            Kind::Sale => json!([has_origin]),
+            Kind::Transfer => json!([["sale_id", "any", [has_origin]]]),
+            Kind::Document => json!([["move_type", "in", ["out_invoice", "out_refund"]]]),
+            Kind::Payment => json!([["partner_type", "=", "customer"]]),
+            Kind::JournalItem => read::domain_of_all_money(),
+        }
+    }
+
+    /// The fields that lead to the record's sales, and those that show a second change within the
+    /// same second.
+    fn fields(self) -> Value {
+        let reversed_invoice = json!({"fields": {"invoice_origin": {}}});
+
+        match self {
+            Kind::Sale => json!({
+                "origin": {}, "state": {}, "amount_total": {}, "delivery_status": {},
+            }),
+            Kind::Transfer => json!({"state": {}, "sale_id": {"fields": {"origin": {}}}}),
+            Kind::Document => json!({
+                "state": {}, "amount_total": {}, "amount_residual": {}, "partner_id": {},
+                "invoice_origin": {}, "reversed_entry_id": reversed_invoice,
+            }),
+            Kind::Payment => json!({
+                "state": {}, "amount": {}, "memo": {}, "date": {}, "partner_id": {}, "move_id": {},
+            }),
+            Kind::JournalItem => {
+                let origins = json!({"invoice_origin": {}, "reversed_entry_id": reversed_invoice});
+                let other_item = json!({"fields": {"ref": {}, "move_id": {"fields": origins}}});
+                json!({
+                    "parent_state": {}, "amount_residual": {}, "reconciled": {},
+                    "name": {}, "ref": {}, "date": {}, "partner_id": {},
+                    "matched_debit_ids": {"fields": {"debit_move_id": other_item}},
+                    "matched_credit_ids": {"fields": {"credit_move_id": other_item}},
+                })
+            }
+        }
+    }
+
+    fn mark(self, row: &Json) -> Result<Mark, Failure> {
+        let model = self.model();
+        let write_date = row.text("write_date").unwrap_or_default();
+        let Ok((changed_at, _fraction)) = Timestamp::parse_and_remainder(write_date, TIME) else {
+            return Err(Failure::NotDelivered(format!(
+                "the ERP does not say when a record of {model} has changed"
+            )));
+        };
+
+        // The poll keeps marks for hours, so a digest stands for the record's id and values.
+        let digest = Sha256::digest(row.to_string());
+        Ok(Mark {
+            changed_at,
+            record: format!("{model} {}", hex::encode(&digest[..12])),
+        })
+    }
+
+    fn concerns(self, row: &Json) -> Concerns {
+        match self {
+            // Each invoice dates its sale anew, so a confirmed sale must not go before shipments.
+            // What happens to that sale's goods shows in its transfers.
+            Kind::Sale if state(row) == "sale" => Concerns::Books,
+            Kind::Sale | Kind::Transfer => Concerns::Goods,
+            Kind::Document | Kind::Payment | Kind::JournalItem => Concerns::Books,
+        }
+    }
+
+    fn leads(self, row: &Json) -> Leads {
+        match self {
+            Kind::Sale => Leads::to_reference(row.text("origin")),
+            Kind::Transfer => Leads::to_reference(text(row, &["sale_id", "origin"])),
+            Kind::Document => Leads {
+                texts: origins(row),
+                payer: payer(row),
+                ..Leads::default()
+            },
+            Kind::Payment => {
+                // The items of a payment's journal entry say whether it is matched.
+                let has_entry = id(row, &["move_id"]).is_some();
+                Leads {
+                    texts: texts(row, &["memo"]),
+                    payer: if has_entry { None } else { payer(row) },
+                    ..Leads::default()
+                }
+            }
+            Kind::JournalItem => {
+                let is_matched_in_full = is_set(row, "reconciled");
+                Leads {
+                    texts: texts(row, &["name", "ref"]),
+                    matched_texts: matched_texts(row),
+                    payer: if is_matched_in_full { None } else { payer(row) },
+                    ..Leads::default()
+                }
+            }
+        }
+    }
+}
+
+/// The texts in these fields.
+fn texts(row: &Json, fields: &[&str]) -> Vec<String> {
+    let texts = fields.iter().filter_map(|field| row.text(field));
+    texts.map(str::to_owned).collect()
+}
+
+/// The numbers of the sales for which a document was made, or the invoice that it reverses.
+fn origins(document: &Json) -> Vec<String> {
+    let own = text(document, &["invoice_origin"]);
+    let of_invoice = text(document, &["reversed_entry_id", "invoice_origin"]);
+    own.into_iter()
+        .chain(of_invoice)
+        .map(str::to_owned)
+        .collect()
+}
+
+/// The texts by which the items that are matched with this item name their sales.
+fn matched_texts(item: &Json) -> Vec<String> {
+    let debits = records(item, "matched_debit_ids")
+        .iter()
+        .filter_map(|link| link.get("debit_move_id"));
+    let credits = records(item, "matched_credit_ids")
+        .iter()
+        .filter_map(|link| link.get("credit_move_id"));
+
+    let mut found = Vec::new();
+    for other_item in debits.chain(credits) {
+        found.extend(texts(other_item, &["ref"]));
+        found.extend(other_item.get("move_id").into_iter().flat_map(origins));
+    }
+    found
+}
+
+fn payer(row: &Json) -> Option<Payer> {
+    Some(Payer {
+        contact: id(row, &["partner_id"])?,
+        day: booking_day(row),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(value: &Value) -> Json {
+        model::json::parse_response(&value.to_string()).unwrap()
+    }
+
+    #[test]
+    fn a_cursor_names_the_lists_that_go_on() {
+        let positions = [(Kind::Sale, 500), (Kind::JournalItem, 1730)];
+
+        let cursor = write_cursor(&positions).unwrap();
+
+        assert_eq!(read_cursor(&cursor).unwrap(), positions);
+        assert_eq!(write_cursor(&[]), None);
+        assert!(read_cursor("res.partner:1").is_err());
+    }
+
+    #[test]
+    fn a_second_change_within_the_same_second_has_its_own_mark() {
+        let marks = ["draft", "posted"].map(|state| {
+            let invoice = json!({"id": 7, "write_date": "2026-03-04 16:20:00", "state": state});
+            Kind::Document.mark(&row(&invoice)).unwrap()
+        });
+
+        assert_eq!(marks[0].changed_at, marks[1].changed_at);
+        assert_ne!(marks[0], marks[1]);
+    }
+
+    #[test]
+    fn an_item_leads_to_its_customer_until_it_is_matched_in_full() {
+        let invoice_item = json!({"ref": false, "move_id": {"invoice_origin": "S00007"}});
+
+        for (is_matched_in_full, contact) in [(false, Some(4)), (true, None)] {
+            let item = json!({
+                "name": "Transfer", "partner_id": 4, "reconciled": is_matched_in_full,
+                "matched_debit_ids": [{"debit_move_id": invoice_item}],
+            });
+
+            let leads = Kind::JournalItem.leads(&row(&item));
+
+            assert_eq!(leads.matched_texts, ["S00007"]);
+            assert_eq!(leads.payer.map(|payer| payer.contact), contact);
         }
     }
 }

@@ -4,18 +4,18 @@
 use std::fmt::{self, Write};
 
 /// The prefix of every external id. It must not be the name of an Odoo module.
-pub(super) const MODULE: &str = "order_service";
+pub(crate) const MODULE: &str = "order_service";
 
 /// Cannot occur in an escaped part, where every underscore is followed by hex digits.
 const SEPARATOR: &str = "__";
 
 /// An external id, without [`MODULE`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ExternalId(String);
+pub(crate) struct ExternalId(String);
 
 impl ExternalId {
     /// Joins the parts unambiguously. Bytes other than ASCII letters and digits become `_XX`.
-    pub(super) fn of(parts: &[&str]) -> ExternalId {
+    pub(crate) fn of(parts: &[&str]) -> ExternalId {
         ExternalId(
             parts
                 .iter()
@@ -25,13 +25,24 @@ impl ExternalId {
         )
     }
 
+    /// The id of an order's sale.
+    pub(crate) fn of_sale(tenant: &str, reference: &str) -> ExternalId {
+        ExternalId::of(&[tenant, "order", reference])
+    }
+
+    /// The id of the sale's line for a `lineId`. By this id the line is found even after its product
+    /// was archived or renamed, or staff have rearranged the lines.
+    pub(crate) fn of_line(tenant: &str, reference: &str, line_id: &str) -> ExternalId {
+        ExternalId::of(&[tenant, "line", reference, line_id])
+    }
+
     /// Whether a qualified external id, as Odoo returns it, is one of this tenant's.
-    pub(super) fn is_of_tenant(qualified: &str, tenant: &str) -> bool {
+    pub(crate) fn is_of_tenant(qualified: &str, tenant: &str) -> bool {
         qualified.starts_with(&ExternalId::of(&[tenant, ""]).to_string())
     }
 
     /// The next part of a qualified external id that begins with `parts`.
-    pub(super) fn part_after(qualified: &str, parts: &[&str]) -> Option<String> {
+    pub(crate) fn part_after(qualified: &str, parts: &[&str]) -> Option<String> {
         let escaped =
             qualified.strip_prefix(&ExternalId::of(&[parts, &[""]].concat()).to_string())?;
         let mut pieces = escaped.split(SEPARATOR).next()?.split('_');
@@ -45,7 +56,7 @@ impl ExternalId {
     }
 
     /// The id without the module prefix.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.0
     }
 }

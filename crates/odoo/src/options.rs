@@ -9,52 +9,52 @@ use serde::{Deserialize, Serialize};
 /// Only the database is required.
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// The name of Odoo's database.
     #[arg(long, value_name = "NAME")]
-    pub(super) database: String,
+    pub(crate) database: String,
     /// The login of the API key's user. Odoo 17 and 18 need it, and later versions ignore it.
     #[arg(long, value_name = "LOGIN")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) login: Option<String>,
+    pub(crate) login: Option<String>,
     /// A price list for a currency, such as EUR=1; may be repeated. Default: the only one in this
     /// currency.
     #[arg(long = "pricelist", value_name = "CURRENCY=ID")]
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "Named")]
-    pub(super) pricelists: Vec<Named>,
+    pub(crate) pricelists: Vec<Named>,
     /// The code of a service for a bundle's lines that have a price and ship nothing: the parts of a
     /// kit, or a set that Odoo does not have.
     #[arg(long, value_name = "CODE")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) bundle_sku: Option<String>,
+    pub(crate) bundle_sku: Option<String>,
     /// The code of a bundle that lies ready in the warehouse, so that its parts are not shipped as
     /// well; may be repeated.
     #[arg(long = "set-sku", value_name = "CODE")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) set_skus: Vec<String>,
+    pub(crate) set_skus: Vec<String>,
     /// The code of a bundle whose stock is only its box, so that its parts are shipped with it; may
     /// be repeated.
     #[arg(long = "box-sku", value_name = "CODE")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) box_skus: Vec<String>,
+    pub(crate) box_skus: Vec<String>,
     /// The customers that an order may be assigned to by its e-mail address.
     #[arg(long, value_enum, default_value_t)]
     #[serde(default, skip_serializing_if = "EmailMatch::is_own")]
-    pub(super) match_email: EmailMatch,
+    pub(crate) match_email: EmailMatch,
     /// Invoicing and payouts.
     #[command(flatten)]
     #[serde(default, skip_serializing_if = "Bookkeeping::is_off")]
-    pub(super) bookkeeping: Bookkeeping,
+    pub(crate) bookkeeping: Bookkeeping,
     /// Options shared by all ERPs that have sales.
     #[command(flatten)]
     #[serde(flatten)]
-    pub(super) sales: SaleOptions,
+    pub(crate) sales: SaleOptions,
 }
 
 /// Shops do not verify a guest's e-mail address, so Odoo's own customers are excluded by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum EmailMatch {
+pub(crate) enum EmailMatch {
     /// Those that this service has created.
     #[default]
     Own,

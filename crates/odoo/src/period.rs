@@ -1,82 +1,82 @@
-//! Locked periods. Odoo books a document of one on a later day without an error, so we say so.
+//! Closed accounting periods, which Odoo calls locked.
+//!
+//! An accountant has closed March, and a refund of 30 March arrives on 2 April. Odoo books its credit
+//! note in April, without an error. The service therefore says so in a note on the sale.
 
 use chrono::NaiveDate;
 use connector::Failure;
 use serde_json::json;
 
-use super::api::Reply;
-use super::{SALE, Session, accepted};
+use crate::api::Reply;
+use crate::failure::accepted;
+use crate::log_note;
+use crate::session::Session;
 
-/// The company's lock dates for all entries, and for sales only. No version of Odoo has them all.
-const ALL_ENTRIES: &[&str] = &["fiscalyear_lock_date", "hard_lock_date", "period_lock_date"];
-const SALES: &[&str] = &["sale_lock_date", "tax_lock_date"];
+const COMPANY: &str = "res.company";
 
+/// The company's lock dates for all journals. No version of Odoo has all of these fields.
+const FOR_ALL_JOURNALS: &[&str] = &["fiscalyear_lock_date", "hard_lock_date", "period_lock_date"];
+
+/// The lock dates that only apply to invoices and credit notes.
+const FOR_SALES: &[&str] = &["sale_lock_date", "tax_lock_date"];
+
+/// The kind of journal in which something is booked.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Journal {
+pub(crate) enum Journal {
     Sales,
     Payments,
 }
 
-impl Session<'_> {
-    /// Returns whether the day of a document is locked. If so, the sale gets a log note, once.
-    pub(super) async fn note_locked_period(
-        &self,
-        sale_id: i64,
-        journal: Journal,
-        document: &str,
-        day: NaiveDate,
-    ) -> Result<bool, Failure> {
-        if self.locked_until(journal).await? < Some(day) {
-            return Ok(false);
-        }
-        let body = format!(
-            "The {document} of {day} falls into a locked period, so it is booked in an open one."
-        );
-        let known = json!([
-            ["model", "=", SALE],
-            ["res_id", "=", sale_id],
-            ["body", "like", body]
-        ]);
-        if self
-            .api
-            .search("mail.message", known, &["id"])
-            .await?
-            .is_empty()
-        {
-            let note = json!({"ids": [sale_id], "body": body, "body_is_html": true});
-            accepted(
-                self.api.call(SALE, "message_post", &note).await?,
-                "accept the note about a locked period",
-            )?;
-        }
-        Ok(true)
+/// Returns whether `day` lies in a closed period. If so, the sale gets a log note, once. `booking` is
+/// the note's word for what is booked, such as "credit note".
+pub(crate) async fn note_if_closed(
+    session: &Session<'_>,
+    sale_id: i64,
+    journal: Journal,
+    booking: &str,
+    day: NaiveDate,
+) -> Result<bool, Failure> {
+    let last_closed_day = last_closed_day(session, journal).await?;
+    let is_closed = last_closed_day.is_some_and(|last| day <= last);
+    if !is_closed {
+        return Ok(false);
     }
 
-    /// The last locked day.
-    async fn locked_until(&self, journal: Journal) -> Result<Option<NaiveDate>, Failure> {
-        let mut fields = [
-            ALL_ENTRIES,
-            if journal == Journal::Sales {
-                SALES
-            } else {
-                &[]
-            },
-        ]
-        .concat();
-        let query = json!({"allfields": fields, "attributes": ["type"]});
-        if let Reply::Done(known) = self
-            .api
-            .call_read_only("res.company", "fields_get", &query)
-            .await?
-        {
-            fields.retain(|field| known.get(field).is_some());
-        }
-        // An administrator sees every company.
-        let own = json!([["id", "=", self.api.company_id().await?]]);
-        let companies = self.api.search("res.company", own, &fields).await?;
-        Ok(fields
-            .iter()
-            .filter_map(|field| companies.first()?.text(field)?.parse().ok())
-            .max())
+    // A retry finds the note by this text, so the text must never change.
+    let text = format!(
+        "The {booking} of {day} falls into a locked period, so it is booked in an open one."
+    );
+    if !log_note::exists(session, sale_id, &text).await? {
+        let reply = log_note::add(session, sale_id, &text).await?;
+        accepted(reply, "accept the note about a locked period")?;
     }
+    Ok(true)
+}
+
+async fn last_closed_day(
+    session: &Session<'_>,
+    journal: Journal,
+) -> Result<Option<NaiveDate>, Failure> {
+    let api = &session.api;
+
+    let mut fields = FOR_ALL_JOURNALS.to_vec();
+    if journal == Journal::Sales {
+        fields.extend(FOR_SALES);
+    }
+    let query = json!({"allfields": fields, "attributes": ["type"]});
+    if let Reply::Done(known) = api.call_read_only(COMPANY, "fields_get", &query).await? {
+        fields.retain(|field| known.get(field).is_some());
+    }
+
+    // An administrator sees every company, so name ours.
+    let own = json!([["id", "=", api.company_id().await?]]);
+    let companies = api.search(COMPANY, own, &fields).await?;
+    let Some(company) = companies.first() else {
+        return Ok(None);
+    };
+
+    let lock_dates = fields
+        .iter()
+        .filter_map(|field| company.text(field)?.parse().ok());
+    Ok(lock_dates.max())
 }

@@ -13,10 +13,12 @@ use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use super::api::records;
-use super::external_id::ExternalId;
-use super::lookup::ids;
-use super::{SALE, SALE_LINE, Session, linked_id};
+use crate::api::records;
+use crate::external_id::ExternalId;
+use crate::lookup::{name_in, names_of};
+use crate::record::{PRODUCT, SALE, SALE_LINE, ids, linked_id};
+use crate::rights;
+use crate::session::Session;
 
 /// The records in one request.
 const PAGE: usize = 500;
@@ -29,99 +31,100 @@ const PRODUCT_FIELDS: &[&str] = &[
     "virtual_available",
 ];
 
-impl Session<'_> {
-    pub(super) async fn stock(&self, progress: Progress<'_>) -> Result<Figures, Failure> {
-        self.check_warehouses().await?;
-        // Quotations come first: one that is confirmed in between counts twice, which errs low.
-        let quoted = self.quoted().await?;
-        let mut figures = Figures::new();
-        let mut after = Some(0);
-        while let Some(last) = after {
-            let domain = json!([["id", ">", last], ["default_code", "!=", false]]);
-            let rows = self
-                .stock_page("product.product", domain, PRODUCT_FIELDS)
-                .await?;
-            for row in &rows {
-                let quoted = id(row, &["id"])
-                    .and_then(|id| quoted.get(&id))
-                    .copied()
-                    .unwrap_or_default();
-                let (sku, figure) = row
-                    .text("default_code")
-                    .zip(figure(row, quoted))
-                    .ok_or_else(unreadable)?;
-                stock::add(&mut figures, sku, figure);
-            }
-            progress(figures.len());
-            after = next_page(&rows, last)?;
+/// Reads the figure of every product that has a code.
+pub(crate) async fn read(
+    session: &Session<'_>,
+    progress: Progress<'_>,
+) -> Result<Figures, Failure> {
+    check_warehouses(session).await?;
+
+    // Quotations come first: one that is confirmed in between counts twice, which errs low.
+    let quoted = quoted_quantities(session).await?;
+
+    let mut figures = Figures::new();
+    let mut after = Some(0);
+    while let Some(last) = after {
+        let domain = json!([["id", ">", last], ["default_code", "!=", false]]);
+        let products = read_page(session, PRODUCT, domain, PRODUCT_FIELDS).await?;
+
+        for product in &products {
+            let quoted = id(product, &["id"]).and_then(|id| quoted.get(&id));
+            let quoted = quoted.copied().unwrap_or_default();
+            let sku = product.text("default_code").ok_or_else(unreadable)?;
+            let figure = figure(product, quoted).ok_or_else(unreadable)?;
+            stock::add(&mut figures, sku, figure);
         }
-        Ok(figures)
-    }
 
-    async fn check_warehouses(&self) -> Result<(), Failure> {
-        let known = ids(&self
-            .api
-            .search("stock.warehouse", json!([]), &["id"])
-            .await?);
-        self.options.sales.check_warehouses(&known)
+        progress(figures.len());
+        after = next_page(&products, last)?;
     }
+    Ok(figures)
+}
 
-    /// The quantities in this tenant's quotations, by product id.
-    async fn quoted(&self) -> Result<HashMap<i64, Decimal>, Failure> {
-        // Without this right some quotations would be missing, and the figures too high.
-        self.check_sees_all_sales().await?;
-        let mut quoted = HashMap::<i64, Decimal>::new();
-        let mut after = Some(0);
-        while let Some(last) = after {
-            let domain = json!([
-                ["id", ">", last],
-                ["state", "in", ["draft", "sent"]],
-                ["order_id.origin", "!=", false],
-                ["product_id.is_storable", "=", true],
-                ["product_uom_qty", ">", 0],
-            ]);
-            let rows = self
-                .stock_page(
-                    SALE_LINE,
-                    domain,
-                    &["order_id", "product_id", "product_uom_qty"],
-                )
-                .await?;
-            let sales: BTreeSet<i64> = rows
-                .iter()
-                .filter_map(|row| linked_id(row, "order_id"))
-                .collect();
-            let names = self.names_of(SALE, &Vec::from_iter(sales)).await?;
-            for row in &rows {
-                let name =
-                    linked_id(row, "order_id").and_then(|sale| names.text(&sale.to_string()));
-                if name.is_some_and(|name| ExternalId::is_of_tenant(name, self.tenant)) {
-                    let line = linked_id(row, "product_id").zip(quantity(row, "product_uom_qty"));
-                    let (product, qty) = line.ok_or_else(unreadable)?;
-                    *quoted.entry(product).or_default() += qty;
-                }
+async fn check_warehouses(session: &Session<'_>) -> Result<(), Failure> {
+    let warehouses = session
+        .api
+        .search("stock.warehouse", json!([]), &["id"])
+        .await?;
+    session.options.sales.check_warehouses(&ids(&warehouses))
+}
+
+/// The quantities in this tenant's quotations, by product id.
+async fn quoted_quantities(session: &Session<'_>) -> Result<HashMap<i64, Decimal>, Failure> {
+    // Without this right some quotations would be missing, and the figures too high.
+    rights::check_sees_all_sales(session).await?;
+
+    let mut quoted = HashMap::<i64, Decimal>::new();
+    let mut after = Some(0);
+    while let Some(last) = after {
+        let domain = json!([
+            ["id", ">", last],
+            ["state", "in", ["draft", "sent"]],
+            ["order_id.origin", "!=", false],
+            ["product_id.is_storable", "=", true],
+            ["product_uom_qty", ">", 0],
+        ]);
+        let fields = ["order_id", "product_id", "product_uom_qty"];
+        let lines = read_page(session, SALE_LINE, domain, &fields).await?;
+
+        let sales: BTreeSet<i64> = lines
+            .iter()
+            .filter_map(|line| linked_id(line, "order_id"))
+            .collect();
+        let names = names_of(session, SALE, &Vec::from_iter(sales)).await?;
+
+        for line in &lines {
+            let is_ours = linked_id(line, "order_id").is_some_and(|sale| {
+                ExternalId::is_of_tenant(name_in(&names, sale), session.tenant)
+            });
+            if is_ours {
+                let product = linked_id(line, "product_id").ok_or_else(unreadable)?;
+                let qty = quantity(line, "product_uom_qty").ok_or_else(unreadable)?;
+                *quoted.entry(product).or_default() += qty;
             }
-            after = next_page(&rows, last)?;
         }
-        Ok(quoted)
-    }
 
-    async fn stock_page(
-        &self,
-        model: &str,
-        domain: Value,
-        fields: &[&str],
-    ) -> Result<Vec<Json>, Failure> {
+        after = next_page(&lines, last)?;
+    }
+    Ok(quoted)
+}
+
+async fn read_page(
+    session: &Session<'_>,
+    model: &str,
+    domain: Value,
+    fields: &[&str],
+) -> Result<Vec<Json>, Failure> {
+    let query = json!({
+        "domain": domain,
+        "fields": fields,
+        "order": "id",
+        "limit": PAGE,
         // An empty list means all warehouses of the company.
-        let context = json!({"warehouse_id": self.options.sales.warehouses});
-        let query = json!({"domain": domain, "fields": fields, "order": "id", "limit": PAGE, "context": context});
-        records(
-            self.api
-                .call_read_only(model, "search_read", &query)
-                .await?,
-            model,
-        )
-    }
+        "context": {"warehouse_id": session.options.sales.warehouses},
+    });
+    let reply = session.api.call_read_only(model, "search_read", &query);
+    records(reply.await?, model)
 }
 
 /// `None` if a field is missing, which must not pass for zero.

@@ -1,151 +1,106 @@
-//! Polling for sales that were shipped or cancelled.
+//! Lists the sales that were shipped or cancelled.
 
 use connector::Failure;
-use connector::erp::changes::{PAGE, Parcel, SoldLine};
-use connector::erp::{ChangedSale, Changes};
+use connector::erp::changes::{Change, ChangeQuery, Changes, Concerns, Mark};
 use model::json::Json;
 use model::time::Timestamp;
 
-use super::cancel::is_abandoned;
-use super::value::{self, condition, id, list, quantity, records, text};
-use super::{SALE, Session, state};
+use super::read::{SHIPMENT, SHIPPED_STATES};
+use super::value::{self, condition, list, records};
+use super::{SALE, Session};
 
-const SHIPMENT: &str = "stock.shipment.out";
+/// The most sales on one page of the list.
+const PAGE: usize = 200;
 
-/// The states of a shipment that has left the warehouse.
-const SHIPPED_STATES: [&str; 2] = ["shipped", "done"];
-
+/// The fields that make up a sale's mark.
 const FIELDS: &[&str] = &[
     "web_id",
     "state",
     "shipment_state",
-    "lines.quantity",
-    "lines.product.code",
-    "lines.product.type",
-    "lines.moves_ignored",
-    "lines.moves.quantity",
-    "lines.moves.shipment",
-    "lines.moves.state",
-    "shipments.number",
+    "write_date",
     "shipments.state",
+    "shipments.write_date",
 ];
 
-/// The fields added by the module `stock_package_shipping`.
+/// The fields of the module `stock_package_shipping` that are part of the mark.
 const TRACKING: &[&str] = &[
-    "shipments.carrier.party.name",
     "shipments.shipping_reference",
     "shipments.packages.shipping_reference",
-    "shipments.packages.shipping_tracking_url",
+    "shipments.packages.write_date",
 ];
 
 impl Session<'_> {
-    pub(super) async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
-        // Tryton silently omits what the user may not read.
-        self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales")
-            .await?;
-        let changed = |field| condition(field, ">=", value::instant(since));
+    /// One page of changed sales, ordered by id. The cursor is the last id of the previous page.
+    pub(super) async fn changes(&self, query: ChangeQuery<'_>) -> Result<Changes, Failure> {
+        let Ok(after) = query.cursor.map_or(Ok(0), str::parse::<i64>) else {
+            return Err(Failure::Misconfigured(
+                "invalid cursor for the ERP's list of changes".to_owned(),
+            ));
+        };
+
         let mut fields = FIELDS.to_vec();
-        let mut touched = vec![Json::from("OR"), changed("shipments.write_date")];
-        if self.rest.has_field(SHIPMENT, "shipping_reference").await? {
-            self.require(&["stock.package"], &["read"], "Stock").await?;
+        let mut shipment_has_changed = vec![
+            Json::from("OR"),
+            not_before("shipments.write_date", query.since),
+        ];
+        if self.check_sees_shipments().await?.has_tracking {
             fields.extend(TRACKING);
-            touched.push(changed("shipments.packages.write_date"));
+            shipment_has_changed.push(not_before("shipments.packages.write_date", query.since));
         }
-        let shipped = list([
-            condition(
-                "shipments.state",
-                "in",
-                list(SHIPPED_STATES.map(Json::from)),
-            ),
-            list(touched),
+
+        let shipped_states = list(SHIPPED_STATES.map(Json::from));
+        let has_shipped = list([
+            condition("shipments.state", "in", shipped_states),
+            list(shipment_has_changed),
         ]);
-        let nothing_to_ship = list([
+        let has_nothing_to_ship = list([
             condition("shipment_state", "=", Json::from("none")),
-            changed("write_date"),
+            not_before("write_date", query.since),
         ]);
         let domain = list([
-            condition(
-                "web_shop",
-                "=",
-                value::integer(i64::from(self.options.web_shop)),
-            ),
+            self.is_of_web_shop(),
             condition("id", ">", value::integer(after)),
-            list([Json::from("OR"), shipped, nothing_to_ship]),
+            list([Json::from("OR"), has_shipped, has_nothing_to_ship]),
         ]);
         let (rows, erp_time) = self.rest.page(SALE, domain, &fields, Some(PAGE)).await?;
-        Ok(Changes::page(
-            &rows,
-            rows.iter().filter_map(changed_sale).collect(),
+
+        let last_of_full_page = rows.get(PAGE - 1).and_then(|row| value::id(row, &["id"]));
+        Ok(Changes {
+            changes: rows.iter().map(change).collect::<Result<_, _>>()?,
+            next: last_of_full_page.map(|id| id.to_string()),
             erp_time,
-        ))
+            warnings: Vec::new(),
+        })
     }
 }
 
-fn changed_sale(sale: &Json) -> Option<ChangedSale> {
-    let lines: Vec<SoldLine> = records(sale, "lines")
-        .iter()
-        .filter_map(sold_line)
-        .collect();
-    let has_only_services =
-        ["processing", "done"].contains(&state(sale)) && lines.iter().all(|line| line.is_service);
-    Some(ChangedSale {
-        reference: sale.text("web_id")?.to_owned(),
-        cancelled: state(sale) == "cancelled" || is_abandoned(sale),
-        is_finished: sale.text("shipment_state") == Some("sent") || has_only_services,
-        lines,
-        // A return is a sale of its own in Tryton, which does not have our reference.
-        returns: Vec::new(),
-        parcels: records(sale, "shipments")
-            .iter()
-            .filter(|one| SHIPPED_STATES.contains(&state(one)))
-            .filter_map(parcel)
-            .collect(),
-        ..ChangedSale::default()
-    })
+fn not_before(field: &str, since: Timestamp) -> Json {
+    condition(field, ">=", value::instant(since))
 }
 
-fn sold_line(line: &Json) -> Option<SoldLine> {
-    let shipment = |one: &Json| {
-        one.text("shipment")?
-            .strip_prefix(SHIPMENT)?
-            .strip_prefix(',')?
-            .parse::<i64>()
-            .ok()
+/// A sale has one mark, which covers its shipments and their packages.
+fn change(sale: &Json) -> Result<Change, Failure> {
+    let shipments = records(sale, "shipments");
+    let packages = shipments
+        .iter()
+        .flat_map(|shipment| records(shipment, "packages"));
+
+    let dated_records = [sale].into_iter().chain(shipments).chain(packages);
+    let changed_at = dated_records
+        .filter_map(|record| value::timestamp(record, "write_date"))
+        .max();
+    let Some(changed_at) = changed_at else {
+        return Err(Failure::NotDelivered(format!(
+            "the ERP does not say when a {SALE} or its {SHIPMENT} has changed"
+        )));
     };
-    let moves = records(line, "moves")
-        .iter()
-        .filter(|one| state(one) != "cancelled");
-    Some(SoldLine {
-        id: id(line, &["id"])?,
-        sku: Some(text(line, &["product", "code"])?.to_owned()),
-        qty: quantity(line, "quantity")?,
-        is_service: text(line, &["product", "type"]) == Some("service"),
-        moves: moves
-            .filter_map(|one| shipment(one).zip(quantity(one, "quantity")))
-            .collect(),
-        ..SoldLine::default()
-    })
-}
 
-/// Prefers the packages' tracking numbers to the shipment's. Tryton stores no time of shipping.
-fn parcel(shipment: &Json) -> Option<Parcel> {
-    let packages = records(shipment, "packages");
-    let mut numbers: Vec<&str> = packages
-        .iter()
-        .filter_map(|one| text(one, &["shipping_reference"]))
-        .collect();
-    if numbers.is_empty() {
-        numbers.extend(text(shipment, &["shipping_reference"]));
-    }
-    let url = packages
-        .iter()
-        .find_map(|one| text(one, &["shipping_tracking_url"]));
-    Some(Parcel {
-        id: id(shipment, &["id"])?,
-        number: shipment.text("number")?.to_owned(),
-        carrier: text(shipment, &["carrier", "party", "name"]).map(str::to_owned),
-        tracking_numbers: numbers.into_iter().map(str::to_owned).collect(),
-        tracking_url: url.map(str::to_owned),
-        shipped_at: None,
+    Ok(Change {
+        mark: Mark {
+            changed_at,
+            record: sale.to_string(),
+        },
+        references: sale.text("web_id").map(str::to_owned).into_iter().collect(),
+        concerns: Concerns::Goods,
     })
 }

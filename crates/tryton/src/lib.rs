@@ -14,8 +14,8 @@ use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
 use connector::erp::payment::{Entry, entry};
 use connector::erp::{
-    Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Verification, tax,
-    unsupported,
+    Capabilities, ChangeQuery, Changes, Driver, Gateway, Listing, MessageType, Outgoing,
+    Verification, tax, unsupported,
 };
 use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
@@ -23,6 +23,7 @@ use connector::{Access, Failure, Receipt, Settings};
 use futures_util::{FutureExt, TryFutureExt};
 use model::json::Json;
 use model::order::Order;
+use model::sale::Sale;
 use model::time::Timestamp;
 use url::Url;
 
@@ -34,6 +35,7 @@ mod listing;
 mod options;
 mod party;
 mod payment;
+mod read;
 mod refund;
 mod rest;
 mod sale;
@@ -544,8 +546,12 @@ impl Gateway for Tryton {
         }
     }
 
-    async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
-        self.session(None).await?.changes(since, after).await
+    async fn changes(&self, query: ChangeQuery<'_>) -> Result<Changes, Failure> {
+        self.session(None).await?.changes(query).await
+    }
+
+    async fn sales(&self, references: &[String]) -> Result<Vec<Sale>, Failure> {
+        self.session(None).await?.sales(references).await
     }
 
     async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {

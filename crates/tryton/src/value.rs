@@ -39,6 +39,15 @@ pub(super) fn instant(moment: Timestamp) -> Json {
     ])
 }
 
+/// The [`instant`] in a field, to the second.
+pub(super) fn timestamp(record: &Json, field: &str) -> Option<Timestamp> {
+    let part = |name| u32::try_from(id(record, &[field, name])?).ok();
+
+    let year = i32::try_from(part("year")?).ok()?;
+    let day = NaiveDate::from_ymd_opt(year, part("month")?, part("day")?)?;
+    day.and_hms_opt(part("hour")?, part("minute")?, part("second")?)
+}
+
 /// The action that creates nested records.
 pub(super) fn create(records: impl IntoIterator<Item = Json>) -> Json {
     list([list([Json::from("create"), list(records)])])

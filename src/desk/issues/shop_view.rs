@@ -242,10 +242,12 @@ fn topic(code: IssueCode) -> &'static str {
         | C::RefundsHidden
         | C::RefundMissing
         | C::RefundDeleted
+        | C::PayoutStopped
         | C::PaidNotRefunded => "A refund needs attention",
         C::SaleMissing | C::NetSaleDiffers | C::PaymentDiffers => "The books differ",
-        C::InvoicingIncomplete => "An invoice needs attention",
+        C::InvoicingIncomplete | C::InvoiceMissing => "An invoice needs attention",
         C::DeliveryDiffers
+        | C::ShipmentMissing
         | C::ExcessDelivery
         | C::ShortDelivery
         | C::GoodsReturned

@@ -1,18 +1,25 @@
 //! Loads our side of a sale, and stores how the two compare.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::ledger::Comparison;
+use model::booking::{BookingOptions, NextBooking, next_booking};
+use model::comparison::{
+    AttributedMoney, Comparison, CustomerOrder, RecordedPayment, attribute, compare_without_sale,
+};
+use model::ledger::Ledger;
 use model::payment::Payment;
+use model::sale::Sale;
 
-use super::plan::{OurPayment, SaleFacts};
-use crate::connectors;
+use super::plan::{self, SaleFacts};
 use crate::connectors::bookkeeping::Bookkeeping;
+use crate::connectors::{self, Notice};
 use crate::db::{self, Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::idempotency::Retention;
-use crate::issues::{self, Issue, IssueCode, of_erp};
-use crate::order::bookkeeping::{BookkeepingProgress, ComparedOrder};
-use crate::order::lifecycle::{self, ErpBacklog};
+use crate::issues::{self, Issue, IssueCode, IssueList, of_erp};
+use crate::order::bookkeeping::{self, BookkeepingProgress, ComparedOrder, RecordingTimes};
+use crate::order::lifecycle::{self, ErpBacklog, Sender};
 use crate::order::{differences, ledger};
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, OrderRow};
@@ -37,114 +44,155 @@ pub struct Ours {
     pub facts: SaleFacts,
     /// Its last check, if this ERP's orders are checked.
     pub check: Option<Check>,
-    read_at: Timestamp,
+    /// Its issues, including closed ones.
+    pub issues: IssueList,
+    /// When the sale was requested from the ERP.
+    pub read_at: Timestamp,
+    /// The sale, unless the ERP does not show it.
+    sale: Option<Sale>,
     backlog: ErpBacklog,
-    has_issues: bool,
+    /// `None` if the connection leaves all bookkeeping to staff.
+    bookkeeping: Option<(Bookkeeping, RecordingTimes)>,
 }
 
 impl Ours {
-    /// Loads the order of a sale that was requested at `read_at`.
+    /// Loads the order of a sale that was requested at `read_at`. `sale` is `None` if the ERP does
+    /// not show it. Returns `None` if no order has this reference.
     pub fn load(
         db: &mut Db,
         erp: &Connection,
         reference: &str,
+        sale: Option<&Sale>,
         read_at: Timestamp,
     ) -> Result<Option<Ours>, DbError> {
-        let tenant_id = &erp.tenant_id;
         db.snapshot(|db| {
-            let Some(row) = order::by_reference(db, tenant_id, reference)? else {
+            let Some(row) = order::by_reference(db, &erp.tenant_id, reference)? else {
                 return Ok(None);
             };
-            let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;
-            let check = connectors::reports_books(erp)
-                .then(|| order_check::of_order(db, tenant_id, &row.order_id));
-            let check = check.transpose()?;
-            let last = check.as_ref().and_then(|check| check.comparison.as_ref());
-            let mut payments = Vec::new();
-            for stored in payment::of_order(db, tenant_id, &row.order_id)? {
-                let name = stored.reference.unwrap_or(stored.payment_id);
-                let was_booked =
-                    last.is_some_and(|last| last.payments.iter().any(|booked| booked.name == name));
-                payments.push(OurPayment {
-                    name,
-                    amount: order::read::<Payment>(&stored.document)?.amount,
-                    was_booked,
-                });
-            }
-            let ledger = ledger::load(db, tenant_id, &row)?;
-            // A payout is compared like a payment, under the name in its memo.
-            for entry in ledger.refunds() {
-                let Some(id) = entry
-                    .refund
-                    .external_refund_id
-                    .as_ref()
-                    .or(entry.id.as_ref())
-                else {
-                    continue;
-                };
-                let name = format!("refund {id}");
-                let was_booked =
-                    last.is_some_and(|last| last.payments.iter().any(|booked| booked.name == name));
-                payments.push(OurPayment {
-                    name,
-                    amount: entry.refund.amount - entry.split.waived,
-                    was_booked,
-                });
-            }
-            let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
-            // An operator may have mapped a product since the poll began.
-            let current = connection::find(db, tenant_id, Destination::Erp)?;
-            let facts = SaleFacts {
-                mappings: current.as_ref().unwrap_or(erp).read_mappings()?,
-                order_id: row.order_id.clone(),
-                ledger,
-                erased: row.erased_at.is_some(),
-                is_current: backlog != ErpBacklog::Pending,
-                payments,
-            };
-            let has_issues =
-                !issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?.is_empty();
-            Ok(Some(Ours {
-                row,
-                shipments,
-                facts,
-                check,
-                read_at,
-                backlog,
-                has_issues,
-            }))
+
+            Ours::of_order(db, erp, row, sale, read_at).map(Some)
         })
     }
 
-    /// The comparison with an ERP that does not show the sale. `None` if it is not expected to: an
-    /// order that is older than the connection may have gone to another ERP.
-    pub(super) fn without_sale(&self, erp: &Connection) -> Option<Comparison> {
-        let ledger = &self.facts.ledger;
-        let last = self
-            .check
-            .as_ref()
-            .and_then(|check| check.comparison.as_ref());
-        let is_up_to_date = self.backlog == ErpBacklog::Empty
-            && (ledger.state().is_in_erp() || ledger.state().is_cancelled());
-        (is_up_to_date && (last.is_some() || self.row.created_at >= erp.created_at))
-            .then(|| ledger.compare_without_sale(last.and_then(|last| last.books.as_ref())))
+    fn of_order(
+        db: &mut Db,
+        erp: &Connection,
+        row: OrderRow,
+        sale: Option<&Sale>,
+        read_at: Timestamp,
+    ) -> Result<Ours, DbError> {
+        let tenant_id = &erp.tenant_id;
+        let ledger = ledger::load(db, tenant_id, &row)?;
+        let payments = recorded_payments(db, tenant_id, &row)?;
+        let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
+
+        let check = if connectors::reports_books(erp) {
+            Some(order_check::of_order(db, tenant_id, &row.order_id)?)
+        } else {
+            None
+        };
+        let last = check.as_ref().and_then(|check| check.comparison.clone());
+
+        // An operator may have mapped a product, or changed an option, since the poll began.
+        let current_erp = connection::find(db, tenant_id, Destination::Erp)?;
+        let erp = current_erp.as_ref().unwrap_or(erp);
+
+        let settings = Bookkeeping::read(&erp.options);
+        let bookkeeping = if settings.is_off() {
+            None
+        } else {
+            Some((settings, RecordingTimes::load(db, tenant_id, &row)?))
+        };
+
+        let mut payouts = Vec::new();
+        let mut attributed = Vec::new();
+        if let Some(sale) = sale {
+            let options = booking_options(bookkeeping.as_ref(), &ledger, sale, last.as_ref());
+            payouts = options.payouts;
+
+            let order = customer_order(&row, &ledger, &payments);
+            attributed = attributed_money(db, tenant_id, &order, sale)?;
+        }
+
+        let facts = SaleFacts {
+            order_id: row.order_id.clone(),
+            mappings: erp.read_mappings()?,
+            ledger,
+            erased: row.erased_at.is_some(),
+            is_current: backlog != ErpBacklog::Pending,
+            payments,
+            payouts,
+            attributed,
+            last,
+        };
+
+        Ok(Ours {
+            shipments: shipment::of_orders(db, tenant_id, &[&row.order_id])?,
+            issues: IssueList(issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?),
+            row,
+            facts,
+            check,
+            read_at,
+            sale: sale.cloned(),
+            backlog,
+            bookkeeping,
+        })
     }
 
-    /// Whether storing this result would change nothing. Polls overlap, so most results repeat.
-    pub(super) fn is_known(&self, comparison: Option<&Comparison>) -> bool {
+    /// The comparison with an ERP that does not show the sale. `None` if the ERP is not expected to
+    /// show it.
+    #[must_use]
+    pub fn without_sale(&self, erp: &Connection) -> Option<Comparison> {
+        let SaleFacts { ledger, last, .. } = &self.facts;
+        if self.backlog != ErpBacklog::Empty || !plan::is_comparable(ledger) {
+            return None;
+        }
+
+        // An order that is older than the connection may have gone to another ERP.
+        if last.is_none() && self.row.created_at < erp.created_at {
+            return None;
+        }
+
+        Some(compare_without_sale(ledger, last.as_ref()))
+    }
+
+    /// Whether storing this result would change nothing, so that the order need not be locked.
+    #[must_use]
+    pub fn is_known(&self, comparison: Option<&Comparison>) -> bool {
+        let has_issues = !self.issues.0.is_empty();
+
+        // The comparisons of this ERP are not stored, and only lead to issues.
         let Some(check) = &self.check else {
-            return !self.has_issues
-                && comparison.is_none_or(|comparison| comparison.differences.is_empty());
+            let differs = comparison.is_some_and(|comparison| !comparison.differences.is_empty());
+            return !has_issues && !differs;
         };
-        let is_same = match check.verdict {
-            Verdict::NotChecked => comparison.is_none(),
-            _ => !self.has_issues && comparison == check.comparison.as_ref(),
-        };
-        is_same && check.due_at > Some(self.read_at)
+
+        let is_due_later = check.due_at > Some(self.read_at);
+        if !is_due_later {
+            return false;
+        }
+        if check.verdict == Verdict::NotChecked {
+            return comparison.is_none();
+        }
+
+        !has_issues && comparison == check.comparison.as_ref() && self.is_all_booked()
     }
 
-    /// Stores the issues about `parcels`, and the comparison if there is one.
-    pub(super) fn store(
+    /// Whether the service has nothing to book or to report. An unchanged comparison does not prove
+    /// that: a payment that staff have entered again changes no sum, but has to be matched.
+    fn is_all_booked(&self) -> bool {
+        let Some(sale) = &self.sale else {
+            return true;
+        };
+
+        let SaleFacts { ledger, last, .. } = &self.facts;
+        let options = booking_options(self.bookkeeping.as_ref(), ledger, sale, last.as_ref());
+        next_booking(ledger, sale, &options) == NextBooking::Done
+    }
+
+    /// Stores the issues about `parcels`, and the comparison if there is one. Queues the messages
+    /// that the comparison calls for.
+    pub fn store(
         &self,
         db: &mut Db,
         erp: &Connection,
@@ -153,97 +201,243 @@ impl Ours {
         retention: Retention,
     ) -> Result<(), DbError> {
         let tenant_id = &erp.tenant_id;
+
         db.transaction(db::LOCK_WAIT, |db| {
             let Some(order) = order::lock(db, tenant_id, &self.row.order_id)? else {
                 return Ok(());
             };
             let mut check = order_check::of_order(db, tenant_id, &order.order_id)?;
             let now = db.now()?;
-            // Another process has read the sale after us.
-            if check
+
+            // Another process has read the sale after us, and has stored a newer result.
+            let is_outdated = check
                 .checked_at
-                .is_some_and(|at| self.read_at < at && at <= now)
-            {
+                .is_some_and(|checked_at| self.read_at < checked_at && checked_at <= now);
+            if is_outdated {
                 return Ok(());
             }
-            let ledger = ledger::load(db, tenant_id, &order)?;
-            let capabilities = connectors::capabilities(db, tenant_id)?;
-            let is_order_unchanged = order.version == self.row.version;
-            let bookkeeping = match &comparison {
-                Some(comparison) if is_order_unchanged => {
-                    let compared = ComparedOrder {
-                        tenant_id,
-                        order: &order,
-                        ledger: &ledger,
-                        comparison,
-                    };
-                    compared.queue_bookkeeping(db, Bookkeeping::read(&erp.options), retention)?
-                }
-                _ => BookkeepingProgress::Waiting,
+
+            self.store_parcel_issues(db, tenant_id, &order, parcels)?;
+
+            // `None` means that the order is changing, and has no verdict until its next check.
+            let verdict = match &comparison {
+                Some(comparison) => self.review(db, tenant_id, &order, comparison, retention)?,
+                None if order.version == self.row.version => Some(Verdict::NotChecked),
+                None => None,
             };
-            check.verdict = Verdict::NotChecked;
-            of_erp::update(db, tenant_id, &order, |issues| {
-                issues.replace(
-                    if self.facts.is_current {
-                        &[IssueCode::ParcelNotRecorded]
-                    } else {
-                        &[]
-                    },
-                    parcels,
-                );
-                if let Some(comparison) = &comparison {
-                    let has_dead_letter = self.backlog == ErpBacklog::DeadLetter;
-                    check.verdict = differences::review(
-                        issues,
-                        comparison,
-                        &ledger,
-                        capabilities,
-                        has_dead_letter,
-                    );
-                    bookkeeping.review(issues, check.verdict);
-                }
-            })?;
             if self.check.is_none() {
                 return Ok(());
             }
+
             if comparison.is_some() {
-                check = Check {
-                    comparison,
-                    checked_at: Some(self.read_at),
-                    ..check
-                };
+                check.comparison = comparison;
+                check.checked_at = Some(self.read_at);
             }
-            check = if order.version == self.row.version
-                && !matches!(bookkeeping, BookkeepingProgress::Queued)
-            {
-                Check {
-                    due_at: self.next_check(&check, now),
-                    ..check
-                }
-            } else {
-                Check {
-                    verdict: Verdict::NotChecked,
-                    due_at: Some(now),
-                    ..check
-                }
+            check.verdict = verdict.unwrap_or(Verdict::NotChecked);
+            check.due_at = match verdict {
+                Some(_) => self.next_check(&check, now),
+                None => Some(now),
             };
             order_check::save(db, tenant_id, &order, &check)
         })
     }
 
+    fn store_parcel_issues(
+        &self,
+        db: &mut Db,
+        tenant_id: &TenantId,
+        order: &OrderRow,
+        parcels: Vec<Issue>,
+    ) -> Result<(), DbError> {
+        // A sale that was read too early does not prove that an earlier issue is over.
+        let ended_codes: &[IssueCode] = if self.facts.is_current {
+            &[IssueCode::ParcelNotRecorded]
+        } else {
+            &[]
+        };
+
+        of_erp::update(db, tenant_id, order, |issues| {
+            issues.replace(ended_codes, parcels);
+        })
+    }
+
+    /// Advances the bookkeeping of a locked order, and raises and ends its issues. Returns the
+    /// verdict, or `None` if the order has changed since it was loaded, or its sale is about to.
+    fn review(
+        &self,
+        db: &mut Db,
+        tenant_id: &TenantId,
+        order: &OrderRow,
+        comparison: &Comparison,
+        retention: Retention,
+    ) -> Result<Option<Verdict>, DbError> {
+        let ledger = &ledger::load(db, tenant_id, order)?;
+        let capabilities = connectors::capabilities(db, tenant_id)?;
+        let has_order_changed = order.version != self.row.version;
+
+        let progress = match &self.sale {
+            None => BookkeepingProgress::COMPLETE,
+            Some(_) if has_order_changed => BookkeepingProgress::Waiting,
+            Some(sale) => {
+                let options =
+                    booking_options(self.bookkeeping.as_ref(), ledger, sale, Some(comparison));
+                let compared = ComparedOrder {
+                    tenant_id,
+                    order,
+                    ledger,
+                    sale,
+                    comparison,
+                };
+                compared.queue_bookkeeping(db, &options, retention)?
+            }
+        };
+
+        // The bookkeeping may just have withdrawn the order's only dead letter.
+        let has_dead_letter = self.backlog == ErpBacklog::DeadLetter
+            && lifecycle::backlog(db, tenant_id, order, self.read_at)? != ErpBacklog::Empty;
+
+        let mut verdict = Verdict::NotChecked;
+        let mut is_lost_shipment_new = false;
+        of_erp::update(db, tenant_id, order, |issues| {
+            let known = issues.open(IssueCode::ShipmentMissing).next().cloned();
+
+            verdict = differences::review(
+                issues,
+                comparison,
+                ledger,
+                capabilities,
+                has_dead_letter,
+                &progress,
+            );
+
+            is_lost_shipment_new = issues
+                .open(IssueCode::ShipmentMissing)
+                .any(|issue| known.as_ref().is_none_or(|known| !known.is(issue)));
+        })?;
+
+        if is_lost_shipment_new && capabilities.amends && ledger.state().is_in_erp() {
+            warn_warehouse(db, tenant_id, order, ledger)?;
+        }
+
+        if has_order_changed || progress == BookkeepingProgress::Queued {
+            return Ok(None);
+        }
+        Ok(Some(verdict))
+    }
+
+    /// When to read the sale again, even if the ERP reports no change. `None` means never.
     fn next_check(&self, check: &Check, now: Timestamp) -> Option<Timestamp> {
         let unchanged_for = (now - self.row.updated_at).to_std().unwrap_or_default();
         if check.verdict == Verdict::Differs || self.backlog != ErpBacklog::Empty {
-            Some(now + unchanged_for.min(SOON))
-        } else {
-            // The ERP does not report the deletion of a draft, which can wait until the quarter ends.
-            let books = check
-                .comparison
-                .as_ref()
-                .and_then(|comparison| comparison.books.as_ref());
-            let has_draft =
-                books.is_some_and(|books| books.documents.iter().any(|document| !document.posted));
-            (unchanged_for < RECENT || has_draft).then_some(now + DAILY)
+            return Some(now + unchanged_for.min(SOON));
         }
+
+        // The ERP does not report the deletion of a draft, which can wait until the quarter ends.
+        let books = check.comparison.iter().flat_map(|last| &last.books);
+        let has_draft = books
+            .flat_map(|books| &books.documents)
+            .any(|document| !document.posted);
+        if unchanged_for < RECENT || has_draft {
+            return Some(now + DAILY);
+        }
+
+        None
     }
+}
+
+/// What the service books of an order. That is nothing if the connection has no `bookkeeping`.
+fn booking_options(
+    bookkeeping: Option<&(Bookkeeping, RecordingTimes)>,
+    ledger: &Ledger,
+    sale: &Sale,
+    last: Option<&Comparison>,
+) -> BookingOptions {
+    match bookkeeping {
+        Some((settings, recorded)) => bookkeeping::options(*settings, recorded, ledger, sale, last),
+        None => BookingOptions::default(),
+    }
+}
+
+/// The payments of an order that the service sends to the ERP, oldest first.
+fn recorded_payments(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+) -> Result<Vec<RecordedPayment>, DbError> {
+    let mut payments = Vec::new();
+    for stored in payment::of_order(db, tenant_id, &row.order_id)? {
+        let payment: Payment = order::read(&stored.document)?;
+        payments.push(RecordedPayment {
+            name: stored.reference.unwrap_or(stored.payment_id),
+            amount: payment.amount,
+        });
+    }
+
+    Ok(payments)
+}
+
+fn customer_order(row: &OrderRow, ledger: &Ledger, payments: &[RecordedPayment]) -> CustomerOrder {
+    let content = ledger.order();
+    let name = (content.external_order_number.as_deref())
+        .or(content.external_order_id.as_deref())
+        .unwrap_or(row.order_id.as_str());
+
+    CustomerOrder::new(&row.reference, name, row.created_at, ledger, payments)
+}
+
+/// The sale's unassigned bookings that count for its order. The customer's other orders are loaded
+/// only if a booking fits this one, which is rare.
+fn attributed_money(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &CustomerOrder,
+    sale: &Sale,
+) -> Result<Vec<AttributedMoney>, DbError> {
+    let Some(money) = &sale.money else {
+        return Ok(Vec::new());
+    };
+
+    let references: BTreeSet<&String> = money
+        .unassigned
+        .iter()
+        .filter(|booking| order.fits(booking))
+        .flat_map(|booking| &booking.other_orders)
+        .collect();
+
+    let mut others = Vec::new();
+    for reference in references {
+        let Some(row) = order::by_reference(db, tenant_id, reference)? else {
+            continue;
+        };
+        let ledger = ledger::load_without_goods(db, tenant_id, &row)?;
+        let payments = recorded_payments(db, tenant_id, &row)?;
+        others.push(customer_order(&row, &ledger, &payments));
+    }
+
+    Ok(attribute(&money.unassigned, order, &others))
+}
+
+/// Queues an amendment that changes nothing, for a sale that has lost a shipment. The connector
+/// then finds that the goods differ, and puts a warning on the open delivery order. The warehouse
+/// does not read the desk, and would ship the goods again.
+fn warn_warehouse(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+    ledger: &Ledger,
+) -> Result<(), DbError> {
+    let sender = Sender {
+        tenant_id,
+        client_id: "erp/poll",
+        command: lifecycle::REPEAT,
+        trace_id: &uuid::Uuid::new_v4().simple().to_string(),
+    };
+    let amendment = Notice::OrderAmended {
+        order: ledger.order(),
+        previous: ledger.order(),
+        releases_hold: false,
+    };
+
+    sender.enqueue(db, row, amendment)?;
+    Ok(())
 }

@@ -1,23 +1,20 @@
 //! Decides what the state of a sale in the ERP leads to: the counterpart of the inbox's `plan`. No
 //! I/O and no clock.
 //!
-//! The ERP decides when an order is finished. Quantities fill the shipments' items, and are
-//! compared with the order's.
+//! The ERP decides when an order is finished. Its quantities fill the items of our shipments, and
+//! are then compared with the order's.
 
-use connector::erp::changes::{Parcel, SoldLine};
-use model::ledger::{
-    Books, ComparedPayment, Comparison, DifferenceKind, ErpGoods, ErpSale, Ledger, LedgerEvent,
-    Returns, StateEvent, Stop,
+use model::comparison::{
+    AttributedMoney, Comparison, ComparisonContext, RecordedPayment, compare, is_short,
 };
+use model::ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
 use model::order::OrderLine;
+use model::sale::{MatchedLine, Sale, SaleLine, SaleShipment};
 use rust_decimal::Decimal;
 
-use crate::connectors::ChangedSale;
 use crate::connectors::mapping::Mappings;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode};
-use crate::store::order::Fulfilment;
-
 use crate::store::shipment::{Shipment, ShippedLine, Tracking};
 
 /// An order accepts no more shipments than this.
@@ -30,26 +27,31 @@ pub struct SaleFacts {
     pub order_id: OrderId,
     /// The mappings of the ERP's connection.
     pub mappings: Mappings,
-    /// Its content, state, money and goods.
+    /// The order's content, state, money and goods.
     pub ledger: Ledger,
-    /// Whether its personal data was erased.
+    /// Whether the order's personal data was erased.
     pub erased: bool,
-    /// Whether the sale was read after our last change of it had arrived. If not, only its parcels
-    /// are reliable, and the next poll decides the rest.
+    /// Whether the sale was read after our last change of it had arrived. If not, only its
+    /// shipments and returns are reliable, and the next poll decides the rest.
     pub is_current: bool,
-    /// The order's payments.
-    pub payments: Vec<OurPayment>,
+    /// The order's payments, without those that were booked by hand.
+    pub payments: Vec<RecordedPayment>,
+    /// The ids of the refunds that the service pays out.
+    pub payouts: Vec<String>,
+    /// The sale's unassigned bookings that count for this order.
+    pub attributed: Vec<AttributedMoney>,
+    /// The order's previous comparison.
+    pub last: Option<Comparison>,
 }
 
-/// A payment of the order.
-#[derive(Clone, Debug)]
-pub struct OurPayment {
-    /// Its reference, or else its id.
-    pub name: String,
-    /// What was paid.
-    pub amount: Decimal,
-    /// Whether the ERP has had it as a booking. Others may be notes, or booked by hand.
-    pub was_booked: bool,
+impl SaleFacts {
+    /// For each of the order's items, the code that the mappings give its product.
+    fn product_codes(&self) -> Vec<Option<String>> {
+        let items = self.ledger.order().items.iter();
+        items
+            .map(|line| self.mappings.code_of_line(line).map(str::to_owned))
+            .collect()
+    }
 }
 
 /// Something to do about an order.
@@ -73,280 +75,298 @@ pub enum Action {
 
 /// Returns what has to be done about an order, in order.
 #[must_use]
-pub fn plan(sale: &ChangedSale, facts: &SaleFacts) -> Vec<Action> {
-    let lines = sale.match_lines(facts.ledger.order(), &facts.mappings);
-    let mut ledger = facts.ledger.clone();
-    let mut actions = shipments(sale, &lines, facts, &mut ledger);
-    let is_finish_recorded = ledger.fulfilment() == Fulfilment::Shipped
-        || actions
-            .iter()
-            .any(|action| matches!(action, Action::Ship(_)));
-    ledger.assume_returns(returns(sale, &lines, &ledger));
-    if ledger.returns() != facts.ledger.returns() {
-        actions.extend(ledger.returns().cloned().map(Action::Return));
+pub fn plan(sale: &Sale, facts: &SaleFacts) -> Vec<Action> {
+    let product_codes = facts.product_codes();
+    let mut planner = Planner {
+        sale,
+        facts,
+        lines: sale.match_lines(facts.ledger.order(), &product_codes),
+        product_codes,
+        ledger: facts.ledger.clone(),
+        actions: Vec::new(),
+    };
+
+    planner.record_shipments();
+    planner.record_returns();
+
+    if facts.is_current && is_comparable(&facts.ledger) {
+        planner.follow_cancellation();
+        planner.record_finish();
+        planner.compare();
     }
-    // An open export or cancellation finds the sale by itself.
-    if !facts.is_current || !(ledger.state().is_in_erp() || ledger.state().is_cancelled()) {
-        return actions;
-    }
-    let theirs = erp_sale(sale, &lines, facts);
-    if sale.cancelled
-        && !theirs.customer_has_goods
-        && let Ok(cancelled) = ledger.apply(&LedgerEvent::State(StateEvent::CancelledInErp))
-    {
-        ledger = cancelled;
-        actions.push(Action::Cancel);
-    }
-    let comparison = ledger.compare(&theirs);
-    let is_delivered =
-        sale.is_finished && !sale.cancelled && (!sale.parcels.is_empty() || !is_short(&comparison));
-    // After a full refund the shop has settled everything with the customer.
-    if is_delivered
-        && !is_finish_recorded
-        && ledger.state().is_in_erp()
-        && !ledger.balance().is_fully_refunded()
-    {
-        actions.push(Action::Fulfil);
-    }
-    actions.push(Action::Compare(Box::new(comparison)));
-    actions
+
+    planner.actions
+}
+
+/// Whether an order is in a state that its sale should reflect. In any other state, an open export
+/// or cancellation finds the sale by itself.
+pub(super) fn is_comparable(ledger: &Ledger) -> bool {
+    ledger.state().is_in_erp() || ledger.state().is_cancelled()
 }
 
 /// The comparison of a plan, if the order was ready for one.
 #[must_use]
 pub fn comparison(actions: &[Action]) -> Option<&Comparison> {
-    actions.iter().find_map(|action| {
-        if let Action::Compare(comparison) = action {
-            Some(&**comparison)
-        } else {
-            None
-        }
+    actions.iter().find_map(|action| match action {
+        Action::Compare(comparison) => Some(&**comparison),
+        _ => None,
     })
 }
 
-fn is_short(comparison: &Comparison) -> bool {
-    comparison
-        .differences
-        .iter()
-        .any(|difference| difference.kind == DifferenceKind::Shortfall)
+/// A plan in the making.
+struct Planner<'a> {
+    sale: &'a Sale,
+    facts: &'a SaleFacts,
+    product_codes: Vec<Option<String>>,
+    /// The order's product lines, each with its line in the sale.
+    lines: Vec<MatchedLine<'a>>,
+    /// The ledger as it will be after `actions`.
+    ledger: Ledger,
+    actions: Vec<Action>,
 }
 
-/// The sale in terms of the order's lines and payments.
-fn erp_sale<'a>(sale: &ChangedSale, lines: &[Line<'a>], facts: &SaleFacts) -> ErpSale<'a> {
-    let goods = |&(line, sold): &Line<'a>| {
-        let goods = sold.map(|sold| sold.goods(Some(line))).unwrap_or_default();
-        let has_no_delivery = sale.is_finished || (sold.is_none() && sale.books.is_some());
-        (
-            line,
-            ErpGoods {
-                open: goods.open.or(has_no_delivery.then_some(Decimal::ZERO)),
-                ..goods
-            },
-        )
-    };
-    let is_ordered = |sold: &SoldLine| {
-        lines
-            .iter()
-            .any(|(_, matched)| matched.is_some_and(|matched| matched.id == sold.id))
-            || sold
-                .line_id
-                .as_ref()
-                .is_some_and(|line_id| facts.ledger.order().line(line_id).is_some())
-    };
-    let others = sale
-        .lines
-        .iter()
-        .filter(|sold| !sold.is_service && !sold.is_free && !is_ordered(sold));
-    let others = others.map(|sold| {
-        (
-            sold.name.clone().or(sold.sku.clone()).unwrap_or_default(),
-            sold.goods(None),
-        )
-    });
-    let payment = |ours: &OurPayment| {
-        let booked = sale
-            .payments
-            .as_ref()?
-            .iter()
-            .find(|booked| booked.name == ours.name);
-        (booked.is_some() || ours.was_booked).then(|| ComparedPayment {
-            name: ours.name.clone(),
-            shop: ours.amount,
-            erp: booked.map_or(Decimal::ZERO, |booked| booked.amount),
-            same_customer: booked.is_none_or(|booked| booked.same_customer),
-        })
-    };
-    let is_compared = |name: &String| facts.payments.iter().any(|ours| ours.name == *name);
-    let possible_duplicates = sale
-        .possible_duplicates
-        .iter()
-        .filter(|payout| !payout.name.as_ref().is_some_and(is_compared));
-    let possible_duplicates = possible_duplicates.map(|payout| ComparedPayment {
-        name: payout.number.clone(),
-        shop: Decimal::ZERO,
-        erp: payout.amount,
-        same_customer: true,
-    });
-    // The goods of an order that is refunded in full are held for good.
-    let is_called_off = facts.ledger.stop() == Some(Stop::Refunded);
-    let never_invoiced = if is_called_off {
-        sale.invoiced_on_release
-    } else {
-        Decimal::ZERO
-    };
-    let is_all_back = !sale.returns.is_empty()
-        && sale
-            .lines
-            .iter()
-            .all(|sold| sold.goods(None).kept().is_zero());
-    ErpSale {
-        is_cancelled: sale.cancelled,
-        is_finished: sale.is_finished || is_called_off,
-        customer_has_goods: !sale.parcels.is_empty() && !is_all_back,
-        dispatch: sale.dispatch,
-        lines: lines
-            .iter()
-            .filter(|line| !is_service(line))
-            .map(goods)
-            .collect(),
-        other_lines: others
-            .filter(|(_, goods)| !goods.shipped.is_zero() || goods.open > Some(Decimal::ZERO))
-            .collect(),
-        books: sale.books.clone().map(|books| Books {
-            to_invoice: books.to_invoice - never_invoiced,
-            ..books
-        }),
-        payments: facts
-            .payments
-            .iter()
-            .filter_map(payment)
-            .chain(possible_duplicates)
-            .collect(),
+/// One of the sale's shipments, and its place among the others.
+#[derive(Clone, Copy)]
+struct Parcel<'a> {
+    shipment: &'a SaleShipment,
+    /// The shipments that have left after this one.
+    later: &'a [&'a SaleShipment],
+    /// Whether this shipment finishes the order.
+    is_final: bool,
+}
+
+impl Planner<'_> {
+    /// Records every shipment of the ERP, whether or not it contains anything that is still open.
+    fn record_shipments(&mut self) {
+        // The sort is stable, so shipments of the same second stay in the ERP's order.
+        let mut shipments: Vec<&SaleShipment> = self.sale.shipments.iter().flatten().collect();
+        shipments.sort_by_key(|shipment| shipment.shipped_at);
+
+        // A sale that has yet to get more goods from us only looks finished.
+        let awaits_more_goods = !self.facts.is_current && self.is_short();
+        let is_finished = self.sale.is_finished && !awaits_more_goods;
+
+        let mut left_out = Vec::new();
+        for (place, shipment) in shipments.iter().enumerate() {
+            let later = &shipments[place + 1..];
+            let parcel = Parcel {
+                shipment,
+                later,
+                is_final: is_finished && later.is_empty(),
+            };
+            left_out.extend(self.record_parcel(parcel));
+        }
+
+        if !left_out.is_empty() {
+            let issue = Issue::new(IssueCode::ParcelNotRecorded)
+                .value(&left_out.join(", "))
+                .detail("The order has too many shipments.");
+            self.actions.push(Action::Raise(issue));
+        }
     }
-}
 
-/// What the customer no longer has of the recorded shipments.
-fn returns(sale: &ChangedSale, lines: &[Line<'_>], ledger: &Ledger) -> Option<Returns> {
-    let latest = sale.returns.last()?.clone();
-    let item = |(line, sold): &Line<'_>| {
-        let qty = ledger.goods_of(line).shipped - sold.filter(|sold| !sold.is_service)?.kept(line);
-        if qty <= Decimal::ZERO {
-            return None;
-        }
-
-        let line_id = line.line_id.clone()?;
-        Some(ShippedLine { line_id, qty })
-    };
-    Some(Returns {
-        latest,
-        items: lines.iter().filter_map(item).collect(),
-    })
-}
-
-/// A product line of the order, and its line in the sale.
-type Line<'a> = (&'a OrderLine, Option<&'a SoldLine>);
-
-fn is_service((_, sold): &Line<'_>) -> bool {
-    sold.is_some_and(|sold| sold.is_service)
-}
-
-/// Every parcel becomes a shipment, whether or not it contains anything that is still open.
-fn shipments(
-    sale: &ChangedSale,
-    lines: &[Line<'_>],
-    facts: &SaleFacts,
-    ledger: &mut Ledger,
-) -> Vec<Action> {
-    let mut parcels: Vec<&Parcel> = sale.parcels.iter().collect();
-    parcels.sort_by_key(|parcel| (parcel.shipped_at, parcel.id));
-    let mut actions = Vec::new();
-    let mut left_out = Vec::new();
-    // A sale that has yet to get more goods from us only looks finished.
-    let is_finished = sale.is_finished
-        && (facts.is_current || !is_short(&ledger.compare(&erp_sale(sale, lines, facts))));
-    for (index, parcel) in parcels.iter().enumerate() {
-        let (parts, later) = (parcel.shipments(), &parcels[index + 1..]);
+    /// Records a parcel, or its new tracking data. A parcel with very many tracking numbers becomes
+    /// several shipments. Returns the names of those for which the order has no room.
+    fn record_parcel(&mut self, parcel: Parcel<'_>) -> Vec<String> {
+        let parts = parcel.shipment.shipments();
         let count = parts.len();
+
+        let mut left_out = Vec::new();
         for (part, (name, mut tracking)) in (1..).zip(parts) {
             // Erased personal data must not come back.
-            if facts.erased {
-                (tracking.tracking_number, tracking.tracking_url) = (None, None);
+            if self.facts.erased {
+                tracking.tracking_number = None;
+                tracking.tracking_url = None;
             }
-            if let Some(known) = ledger
-                .shipments()
-                .iter()
-                .find(|known| known.external_shipment_id == name)
-            {
+
+            let recorded = self.ledger.shipments();
+            if let Some(known) = recorded.iter().find(|one| one.external_shipment_id == name) {
                 if known.clone().with_tracking(tracking.clone()) != *known {
-                    actions.push(Action::Track(name, tracking));
+                    self.actions.push(Action::Track(name, tracking));
                 }
-            } else if ledger.shipments().len() >= MAX_SHIPMENTS {
+                continue;
+            }
+            if recorded.len() >= MAX_SHIPMENTS {
                 left_out.push(name);
+                continue;
+            }
+
+            // The first part has all the goods, and the last part can finish the order.
+            let items = if part == 1 {
+                self.items_of(parcel)
             } else {
-                let is_final = is_finished && later.is_empty();
-                let Tracking {
-                    carrier,
-                    tracking_number,
-                    tracking_url,
-                    shipped_at,
-                } = tracking;
-                let shipment = Shipment {
-                    order_id: facts.order_id.to_string(),
-                    external_shipment_id: name,
-                    carrier,
-                    tracking_number,
-                    tracking_url,
-                    shipped_at,
-                    items: if part == 1 {
-                        items(parcel, later, is_final, lines, ledger)
-                    } else {
-                        Vec::new()
-                    },
-                    last: Some(is_final && part == count),
-                };
-                ledger.assume_shipment(shipment.clone());
-                actions.push(Action::Ship(shipment));
+                Vec::new()
+            };
+            let shipment = Shipment {
+                order_id: self.facts.order_id.to_string(),
+                external_shipment_id: name,
+                carrier: tracking.carrier,
+                tracking_number: tracking.tracking_number,
+                tracking_url: tracking.tracking_url,
+                shipped_at: tracking.shipped_at,
+                items,
+                last: Some(parcel.is_final && part == count),
+            };
+            self.ledger.assume_shipment(shipment.clone());
+            self.actions.push(Action::Ship(shipment));
+        }
+
+        left_out
+    }
+
+    /// The ordered quantities in a parcel, each up to what is unshipped. A line without an id cannot
+    /// be listed.
+    fn items_of(&self, parcel: Parcel<'_>) -> Vec<ShippedLine> {
+        let mut items = Vec::new();
+
+        for MatchedLine { ordered, sold } in &self.lines {
+            let (Some(line_id), Some(sold)) = (&ordered.line_id, sold) else {
+                continue;
+            };
+
+            let unshipped = ordered.qty - self.ledger.goods_of(ordered).shipped;
+            let qty = self.quantity_in(parcel, ordered, sold).min(unshipped);
+            if qty > Decimal::ZERO {
+                let line_id = line_id.clone();
+                items.push(ShippedLine { line_id, qty });
             }
         }
-    }
-    if !left_out.is_empty() {
-        let issue = Issue::new(IssueCode::ParcelNotRecorded).value(&left_out.join(", "));
-        actions.push(Action::Raise(
-            issue.detail("The order has too many shipments."),
-        ));
-    }
-    actions
-}
 
-/// The ordered quantities in a parcel, up to what is unshipped. Complete kits count for the newest
-/// parcel with one of their components, and services for the parcel that finishes the order.
-fn items(
-    parcel: &Parcel,
-    later: &[&Parcel],
-    is_final: bool,
-    lines: &[Line<'_>],
-    ledger: &Ledger,
-) -> Vec<ShippedLine> {
-    let item = |(line, sold): &Line<'_>| {
-        let (sold, recorded) = ((*sold)?, ledger.goods_of(line).shipped);
-        let is_in = |parcel: &Parcel| sold.moves.iter().any(|(id, _)| *id == parcel.id);
-        let qty = if sold.is_service && is_final {
-            ledger.goods_of(line).open()
-        } else if sold.kits_delivered.is_some()
-            && is_in(parcel)
-            && !later.iter().any(|parcel| is_in(parcel))
-        {
-            sold.shipped(None, line) - recorded
-        } else {
-            sold.shipped(Some(parcel.id), line)
-        };
-        let qty = qty.min(line.qty - recorded);
-        if qty <= Decimal::ZERO {
-            return None;
+        items
+    }
+
+    /// How much of a line counts for a parcel.
+    fn quantity_in(&self, parcel: Parcel<'_>, ordered: &OrderLine, sold: &SaleLine) -> Decimal {
+        let goods = self.ledger.goods_of(ordered);
+
+        // A service is in no parcel, and counts for the one that finishes the order.
+        if sold.is_service && parcel.is_final {
+            return goods.open();
         }
 
-        let line_id = line.line_id.clone()?;
-        Some(ShippedLine { line_id, qty })
-    };
-    lines.iter().filter_map(item).collect()
+        // Complete kits count for the newest parcel that has one of their components.
+        let is_newest_with_line = sold.is_in(&parcel.shipment.id)
+            && !parcel.later.iter().any(|later| sold.is_in(&later.id));
+        if sold.is_kit() && is_newest_with_line {
+            return sold.shipped_in_all(ordered) - goods.shipped;
+        }
+
+        // A restored ERP loses a parcel with one mug, and staff enter it again under another number.
+        // That mug is recorded already, so a parcel adds only what the ERP has shipped beyond ours.
+        let in_parcel = sold.shipped_in(&parcel.shipment.id, ordered);
+        let has_all_movements = self.sale.returns.is_some();
+        if has_all_movements && !sold.is_kit() && sold.has_exact_unit(ordered) {
+            return in_parcel.min(sold.shipped_in_all(ordered) - goods.shipped);
+        }
+
+        in_parcel
+    }
+
+    /// Records what the customer no longer has of the recorded shipments.
+    fn record_returns(&mut self) {
+        let Some(numbers) = &self.sale.returns else {
+            return;
+        };
+
+        let returns = numbers.last().map(|latest| Returns {
+            latest: latest.clone(),
+            items: self.returned_items(),
+        });
+        if let Some(returns) = &returns
+            && self.ledger.returns() != Some(returns)
+        {
+            self.actions.push(Action::Return(returns.clone()));
+        }
+
+        self.ledger.assume_returns(returns);
+    }
+
+    fn returned_items(&self) -> Vec<ShippedLine> {
+        let mut items = Vec::new();
+
+        for MatchedLine { ordered, sold } in &self.lines {
+            let (Some(line_id), Some(sold)) = (&ordered.line_id, sold) else {
+                continue;
+            };
+            if sold.is_service {
+                continue;
+            }
+
+            // A shipment that the ERP has lost is no return. For a kit, the ERP states only what the
+            // customer has, so the two cannot be told apart.
+            let mut shipped = self.ledger.goods_of(ordered).shipped;
+            if !sold.is_kit() {
+                shipped = shipped.min(sold.shipped_in_all(ordered));
+            }
+
+            let qty = shipped - sold.kept(ordered);
+            if qty > Decimal::ZERO {
+                let line_id = line_id.clone();
+                items.push(ShippedLine { line_id, qty });
+            }
+        }
+
+        items
+    }
+
+    /// Cancels the order if staff have cancelled its sale, unless the customer has goods.
+    fn follow_cancellation(&mut self) {
+        if !self.sale.is_cancelled() || self.sale.customer_has_goods() {
+            return;
+        }
+
+        // The ledger rejects the event if the order is cancelled already.
+        let event = LedgerEvent::State(StateEvent::CancelledInErp);
+        if let Ok(cancelled) = self.ledger.apply(&event) {
+            self.ledger = cancelled;
+            self.actions.push(Action::Cancel);
+        }
+    }
+
+    /// Records that the ERP has finished the order, if no shipment says so. That is the case for an
+    /// order of services, and for one whose rest staff have dropped.
+    fn record_finish(&mut self) {
+        let sale = self.sale;
+        if !sale.is_finished || sale.is_cancelled() || !self.ledger.state().is_in_erp() {
+            return;
+        }
+
+        let has_new_shipment = self
+            .actions
+            .iter()
+            .any(|one| matches!(one, Action::Ship(_)));
+        if has_new_shipment || self.ledger.fulfilment() == Fulfilment::Shipped {
+            return;
+        }
+
+        // Staff have dropped all the goods. That is a difference, and the order has not shipped.
+        let has_shipments = sale.shipments.iter().flatten().next().is_some();
+        if !has_shipments && self.is_short() {
+            return;
+        }
+
+        // After a full refund, the shop has nothing more to tell the customer.
+        if self.ledger.balance().is_fully_refunded() {
+            return;
+        }
+
+        self.actions.push(Action::Fulfil);
+    }
+
+    fn compare(&mut self) {
+        let context = ComparisonContext {
+            product_codes: &self.product_codes,
+            payments: &self.facts.payments,
+            payouts: &self.facts.payouts,
+            attributed: &self.facts.attributed,
+            last: self.facts.last.as_ref(),
+        };
+
+        let comparison = compare(&self.ledger, self.sale, &context);
+        self.actions.push(Action::Compare(Box::new(comparison)));
+    }
+
+    fn is_short(&self) -> bool {
+        is_short(&self.ledger, self.sale, &self.product_codes)
+    }
 }

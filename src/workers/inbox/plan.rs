@@ -20,6 +20,7 @@ use crate::db::Timestamp;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode, IssueState};
 use crate::problem::Code;
+use crate::store::order::booked_by_hand::{ManualBooking, ManualKind};
 
 mod changes;
 mod event;
@@ -158,6 +159,8 @@ pub struct OurOrder {
     pub reopened_version: Option<i64>,
     /// The shop's ids of its refunds, and whether the inbox submitted each.
     pub refunds: Vec<(String, bool)>,
+    /// What staff have booked by hand, and the service must never send.
+    pub manual_bookings: Vec<ManualBooking>,
     /// Whether it has refunds, and has not changed since version 0.2 recorded them.
     pub has_only_old_refunds: bool,
     /// When it was imported.
@@ -185,6 +188,18 @@ impl OurOrder {
     /// Whether the shop's refund with this id was recorded by a command.
     fn has_refund(&self, refund_id: &str) -> bool {
         self.refunds.iter().any(|(id, _)| id == refund_id)
+    }
+
+    /// Whether staff have booked the shop's payment by hand.
+    fn is_payment_booked_by_hand(&self) -> bool {
+        let mut bookings = self.manual_bookings.iter();
+        bookings.any(|booking| booking.kind == ManualKind::Payment)
+    }
+
+    /// Whether staff have booked by hand the refund, or the deletion, that has this subject.
+    fn is_refund_booked_by_hand(&self, subject: &str) -> bool {
+        let mut bookings = self.manual_bookings.iter();
+        bookings.any(|booking| booking.subject == subject)
     }
 }
 

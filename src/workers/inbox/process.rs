@@ -765,6 +765,7 @@ fn load_our_order(
         erased: row.erased_at.is_some(),
         version: row.version,
         refunds: refunds.collect(),
+        manual_bookings: row.manual_bookings()?,
         has_only_old_refunds,
         created_at: row.created_at,
         shipped_at,

@@ -3,11 +3,13 @@
 use std::collections::HashMap;
 
 use connector::erp::changes::PAGE;
-use model::ledger::DifferenceKind;
+use model::comparison::{Comparison, DifferenceKind};
+use model::sale::Sale;
 
 use super::local::Order;
+use super::lost_money::LostMoney;
 use super::{ReconcileError, Reconciler};
-use crate::connectors::{self, ChangedSale};
+use crate::connectors;
 use crate::issues::Issue;
 use crate::order::differences;
 use crate::store::connection::{self, Destination};
@@ -16,9 +18,12 @@ use crate::workers::erp_sync::check::Ours;
 use crate::workers::erp_sync::plan;
 
 /// The result for one sale.
-pub(super) struct Sale {
+pub(super) struct ComparedSale {
     pub(super) cancelled: bool,
+    /// What differs, in the words of the issues.
     pub(super) difference: Option<String>,
+    /// The part of the difference that can be mended by sending money again.
+    pub(super) lost_money: Option<LostMoney>,
 }
 
 impl Reconciler {
@@ -26,7 +31,7 @@ impl Reconciler {
     pub(super) async fn compare_books(
         &self,
         orders: &[Order],
-    ) -> Result<HashMap<String, Sale>, ReconcileError> {
+    ) -> Result<HashMap<String, ComparedSale>, ReconcileError> {
         let mut found = HashMap::new();
         let erp = self
             .with_db(|db, tenant, _| connection::find(db, tenant, Destination::Erp))
@@ -34,53 +39,68 @@ impl Reconciler {
         let Some(erp) = erp.filter(connectors::reports_books) else {
             return Ok(found);
         };
+
         let references: Vec<String> = orders.iter().map(|order| order.reference.clone()).collect();
         for references in references.chunks(PAGE) {
             let read_at = self.with_db(|db, _, _| db.now()).await?;
+
             for sale in self.gateway.sales(references).await? {
                 let erp = erp.clone();
                 let reference = sale.reference.clone();
-                let ours = self
-                    .with_db(move |db, _, _| Ours::load(db, &erp, &reference, read_at))
-                    .await?;
-                let difference = ours.and_then(|ours| describe(&sale, &ours));
-                found.insert(
-                    sale.reference,
-                    Sale {
-                        cancelled: sale.cancelled,
-                        difference,
-                    },
-                );
+                let compared = self.with_db(move |db, _, _| {
+                    let ours = Ours::load(db, &erp, &sale.reference, Some(&sale), read_at)?;
+                    Ok(compare(&sale, ours.as_ref()))
+                });
+                found.insert(reference, compared.await?);
             }
         }
+
         Ok(found)
     }
 }
 
-/// Leaves out what an operator has accepted.
-fn describe(sale: &ChangedSale, ours: &Ours) -> Option<String> {
+fn compare(sale: &Sale, ours: Option<&Ours>) -> ComparedSale {
+    let equal = ComparedSale {
+        cancelled: sale.is_cancelled(),
+        difference: None,
+        lost_money: None,
+    };
+    let Some(ours) = ours else {
+        return equal;
+    };
+
     let actions = plan::plan(sale, &ours.facts);
-    let comparison = plan::comparison(&actions)?;
-    let accepted = ours
-        .check
-        .as_ref()
-        .filter(|check| check.verdict == Verdict::Accepted);
-    if accepted
-        .and_then(|check| check.comparison.as_ref())
-        .is_some_and(|last| last.differences == comparison.differences)
-    {
-        return None;
+    let Some(comparison) = plan::comparison(&actions) else {
+        return equal;
+    };
+    if comparison.differences.is_empty() || is_accepted(ours, comparison) {
+        return equal;
     }
-    let mut texts: Vec<String> = differences::issues_of(comparison, &ours.facts.ledger)
-        .iter()
-        .map(Issue::text)
-        .collect();
-    if comparison
-        .differences
-        .iter()
-        .any(|difference| difference.kind == DifferenceKind::OutstandingReturn)
-    {
-        texts.push("Goods have come back, and are neither refunded nor sent again.".to_owned());
+
+    let lost_money = LostMoney::find(sale, ours, comparison);
+    let issues = differences::issues_of(comparison, &ours.facts.ledger);
+
+    let mut sentences = Vec::new();
+    sentences.extend(lost_money.as_ref().map(LostMoney::describe));
+    sentences.extend(issues.iter().map(Issue::text));
+    if comparison.has(DifferenceKind::OutstandingReturn) {
+        sentences.push("Goods have come back, and are neither refunded nor sent again.".to_owned());
     }
-    (!texts.is_empty()).then(|| texts.join(" "))
+
+    ComparedSale {
+        difference: Some(sentences.join(" ")),
+        lost_money,
+        ..equal
+    }
+}
+
+/// Whether an operator has accepted exactly these differences.
+fn is_accepted(ours: &Ours, comparison: &Comparison) -> bool {
+    let Some(check) = &ours.check else {
+        return false;
+    };
+
+    let last = check.comparison.as_ref();
+    let is_unchanged = last.is_some_and(|last| last.differences == comparison.differences);
+    check.verdict == Verdict::Accepted && is_unchanged
 }

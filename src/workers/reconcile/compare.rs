@@ -4,7 +4,7 @@ use crate::connectors::Listed;
 use crate::store::order::Status;
 use crate::workers::reconcile::reexport::ExportState;
 
-use super::books::Sale;
+use super::books::ComparedSale;
 use super::local::Order;
 
 /// The result of comparing one order.
@@ -97,7 +97,7 @@ pub(super) fn listed(order: &Order, listed: &Listed) -> Comparison {
 
 /// Compares the state like [`listed`], and the books in place of the total and the lines, which
 /// refunds and edits change.
-pub(super) fn with_books(order: &Order, sale: &Sale) -> Comparison {
+pub(super) fn with_books(order: &Order, sale: &ComparedSale) -> Comparison {
     let reference = order.reference.clone();
     let entry = Listed {
         reference,

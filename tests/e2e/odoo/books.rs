@@ -23,12 +23,8 @@ const SHOP_SETTINGS: &str = r#"{"skus":{"MUG":"MUG-01","TEA":"MUG-01",
 
 /// A gateway whose options are the usual ones, with these added or replaced.
 pub fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {
-    let mut options: Value = serde_json::from_str(&odoo.options()).expect("JSON");
-    for (name, value) in more.as_object().expect("an object") {
-        options[name] = value.clone();
-    }
     let connection = Connection {
-        options: options.to_string(),
+        options: odoo.options_with(more),
         ..connection(odoo, odoo.address())
     };
     Gateways::new(secrets(), Duration::from_mins(4), true)
@@ -396,7 +392,7 @@ async fn documents_are_fit_to_send() {
     );
     let carrier = create(&odoo, "delivery.carrier", &carrier);
     let order = order(TAXED, |order| {
-        order["customer_note"] = json!("Ring <3 times")
+        order["customer_note"] = json!("Ring <3 times");
     });
     let sale = export(&odoo, &*gateway, &order).await.expect("it is sold");
 

@@ -1,13 +1,18 @@
 //! The simulation's sequences, played through the whole service against a real Odoo that loses
 //! responses. An oracle reads the shop and Odoo's tables, before and after the books are closed.
 //!
-//! `SEQUENCES` sets how many are played, and `SEED` the first seed. They advance in lockstep, so that
-//! one poll serves many of them.
+//! `SEQUENCES` sets how many are played, and `SEED` the first seed. Those with the same bookkeeping
+//! options advance in lockstep, so that one poll serves many of them.
+//!
+//! Two things are left to the simulation. A restored backup would hit all sequences at once, so that
+//! event is skipped, with a line in the output. And the sequence does not choose which responses are
+//! lost: any write of the service can lose its own.
 
 mod clerk;
 #[path = "../../simulation/generator.rs"]
 #[expect(dead_code, reason = "a real Odoo is too slow for shrinking")]
 mod generator;
+mod money;
 mod oracle;
 mod play;
 mod sale;
@@ -15,11 +20,17 @@ mod sale;
 mod shop;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
+use connector::erp::bookkeeping::Bookkeeping;
 use fastrand::Rng;
+use serde_json::json;
 
+use super::server::{Odoo, call_of};
 use super::shop::Shop as Site;
+use super::variable::number_or;
+use generator::{Sequence, Setup};
 use play::Play;
 use support::database::Dialect;
 use support::lossy_proxy::NetworkFault;
@@ -31,26 +42,23 @@ const BATCH: usize = 20;
 /// The most issues that a clerk works on for one order.
 const CLERK_STEPS: usize = 12;
 
-#[expect(clippy::disallowed_methods, reason = "the options of `make test-odoo`")]
-fn option(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a whole number"))
-}
-
 #[test]
 fn shop_and_odoo_agree_or_an_issue_says_what_to_do() {
-    let first = option("SEED", 0);
-    let count = option("SEQUENCES", 20);
-    let seeds: Vec<u64> = (first..first + count).collect();
+    let first: u64 = number_or("SEED", 0);
+    let count: u64 = number_or("SEQUENCES", 20);
+    let batches = batches(first..first + count);
     prove_within(
         Duration::from_mins(15 + count),
         Dialect::Postgres,
         async |world| {
             let site = Site::open(&world);
             sale::create_products(&site.tenant);
+            money::create_journal_of_staff(&site.tenant);
             lose_responses(&site, first);
             let mut failed = Vec::new();
             let mut issues = BTreeMap::<String, usize>::new();
-            for batch in seeds.chunks(BATCH) {
+            for batch in &batches {
+                connect(&site, Sequence::generate(batch[0]).setup);
                 let mut plays: Vec<Play<'_>> =
                     batch.iter().map(|seed| Play::new(&site, *seed)).collect();
                 play_all(&site, &mut plays).await;
@@ -78,18 +86,57 @@ fn shop_and_odoo_agree_or_an_issue_says_what_to_do() {
     );
 }
 
+/// Groups the seeds whose sequences need the same options of the connection.
+fn batches(seeds: Range<u64>) -> Vec<Vec<u64>> {
+    let mut by_options = BTreeMap::<String, Vec<u64>>::new();
+    for seed in seeds {
+        let setup = Sequence::generate(seed).setup;
+        let options = format!(
+            "{:?}",
+            (setup.invoice, setup.books_payments, setup.pays_out)
+        );
+        by_options.entry(options).or_default().push(seed);
+    }
+
+    let batches = by_options.values().flat_map(|seeds| seeds.chunks(BATCH));
+    batches.map(<[u64]>::to_vec).collect()
+}
+
+/// Gives the connection the options of a batch. They leave the orders of earlier batches alone.
+fn connect(site: &Site<'_>, setup: Setup) {
+    let journal = Odoo::card_journal();
+    let journals = if setup.books_payments {
+        json!({"card": journal, "bacs": journal, "cod": journal})
+    } else {
+        // Payouts can be switched on only if some method has a journal.
+        json!({"voucher": journal})
+    };
+    let bookkeeping = Bookkeeping {
+        invoice: setup.invoice,
+        invoice_since: Some(site.now()),
+        pay_out_refunds: setup.pays_out,
+        pay_out_since: Some(site.now()),
+    };
+
+    let options = json!({"journals": journals, "bookkeeping": bookkeeping});
+    site.tenant.set_options(&options);
+}
+
 /// Loses the response to every tenth write.
 fn lose_responses(site: &Site<'_>, seed: u64) {
-    const WRITES: [&str; 5] = ["load", "write", "action_", "button_", "message_post"];
+    const WRITES: [&str; 7] = [
+        "load",
+        "write",
+        "create",
+        "action_",
+        "button_",
+        "reconcile",
+        "message_post",
+    ];
     let mut rng = Rng::with_seed(seed);
     site.tenant.proxy.set_policy(move |request| {
-        // Before version 19 the method is named in the body.
-        let text = format!("{} {}", request.word(1), request.body())
-            .replace("write_date", "")
-            .replace('"', "/");
-        let is_write = WRITES
-            .iter()
-            .any(|method| text.contains(&format!("/{method}")));
+        let (_model, method) = call_of(request);
+        let is_write = WRITES.iter().any(|write| method.starts_with(write));
         (is_write && rng.u8(..10) == 0).then(|| (NetworkFault::ResponseLost, rng.fork()))
     });
 }

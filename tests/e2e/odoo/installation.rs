@@ -54,6 +54,21 @@ impl Process {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
 
+    /// The CPU time that it has used so far. This needs Linux.
+    pub fn cpu_time(&self) -> Duration {
+        let keeper = self.keeper.id();
+        let children = fs::read_to_string(format!("/proc/{keeper}/task/{keeper}/children"));
+        let odoo = children.expect("this is Linux");
+        let status = fs::read_to_string(format!("/proc/{}/stat", odoo.trim())).expect("Odoo runs");
+
+        // The 14th and 15th fields are the user and the system time, in hundredths of a second.
+        let times = status.split(' ').skip(13).take(2);
+        let hundredths: u64 = times
+            .map(|time| time.parse::<u64>().expect("a number"))
+            .sum();
+        Duration::from_millis(10 * hundredths)
+    }
+
     fn start(port: u16) -> Self {
         let name = format!("server-{port}");
         let keeper = with_odoo(

@@ -3,12 +3,12 @@
 
 use order_service::commands::amend_order::AmendOrder;
 use order_service::commands::withdraw_refund::WithdrawRefund;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::odoo::server::Odoo;
 use support::world::{World, on_postgres};
 
-mod fixture;
+pub mod fixture;
 mod lost_responses;
 mod mixed;
 
@@ -58,8 +58,8 @@ on_postgres! {
         firm.expect(" | 41.65, -1.65, -40.00", &["goods_stopped"]);
         firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
         firm.settle().await;
-        firm.expect("-1.65 draft | 41.65, -1.65, -40.00", &["refund.withdrawn"]);
-        assert_eq!(world.count("attempts WHERE detail LIKE '40.00 EUR of the deleted refund%'"), 1);
+        firm.expect("-1.65 draft | 41.65, -1.65, -40.00", &["payment_differs"]);
+        assert!(firm.failures().contains("40.00 EUR in the shop and 0.00 EUR in the ERP"), "{}", firm.failures());
     }
 
     async fn a_paid_order_is_invoiced_and_follows_its_edits(world: World) {
@@ -125,7 +125,7 @@ on_postgres! {
         firm.expect("41.65 matched, -5.00 matched | 41.65", &[]);
         tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         firm.settle().await;
-        firm.expect("41.65 matched, -5.00 matched | 41.65", &["net_sale_differs"]);
+        firm.expect("41.65 matched, -5.00 matched | 41.65", &["net_sale_differs", "payment_differs"]);
 
         firm.sell("discount", ON_ORDER).await;
         tenant.change("sale.order.line", "true", &json!({"discount": 100}));
@@ -164,9 +164,7 @@ on_postgres! {
         firm.connect(&["--invoice", "paid", "--pay-out-refunds"]);
         let order_id = firm.sell("1045", ON_ORDER).await;
         let customer = firm.customer();
-        let used = "id IN (SELECT account_id FROM account_move_line)";
-        let receivable = odoo.id(&format!("account_account WHERE account_type = 'asset_receivable' AND {used}"));
-        let debit = json!({"account_id": receivable, "partner_id": customer, "debit": 5});
+        let debit = json!({"account_id": tenant.receivable_account(), "partner_id": customer, "debit": 5});
         let credit = json!({"account_id": odoo.id("account_account WHERE account_type = 'asset_cash'"), "credit": 5});
         let entry = tenant.create("account.move", &json!({"ref": "Order 1045", "line_ids": [[0, 0, debit], [0, 0, credit]]}));
         tenant.press("account.move", "action_post");
@@ -180,10 +178,7 @@ on_postgres! {
         firm.settle().await;
         firm.expect("41.65 matched, -5.00 matched, -2.00 matched | 41.65, -2.00", &[]);
 
-        // Only full accountants may enter bank statements.
-        let accountants = odoo.id("res_groups WHERE id IN (SELECT res_id FROM ir_model_data WHERE name = 'group_account_user')");
-        let groups = if Odoo::version() < 19 { "groups_id" } else { "group_ids" };
-        tenant.change("res.users", "login = 'admin'", &json!({groups: [[4, accountants]]}));
+        tenant.grant_full_accounting();
         let label = format!("Refund of {}", odoo.lines("name", "sale_order")[0]);
         let bank = odoo.id("account_journal WHERE type = 'bank'");
         tenant.create("account.bank.statement.line", &json!({"journal_id": bank, "payment_ref": label, "amount": -3}));
@@ -204,9 +199,9 @@ on_postgres! {
         firm.pay_out_by_hand(5, "Sorry");
         firm.refund(&order_id, "1", "5.00", 0).await;
         firm.settle().await;
-        firm.expect("41.65 matched, -5.00 open | 41.65", &["order.settled"]);
+        firm.expect("41.65 matched, -5.00 open | 41.65", &["payout_stopped"]);
         let number = &odoo.lines("name", "account_move WHERE ref = 'Sorry'")[0];
-        assert!(firm.failures().contains(&format!("because {number} may be")), "{}", firm.failures());
+        assert!(firm.failures().contains(&format!("booked that already as {number}.")), "{}", firm.failures());
 
         firm.match_receivables("ref = 'Sorry' OR credit = 5");
         firm.refund(&order_id, "2", "2.00", 0).await;
@@ -226,20 +221,22 @@ on_postgres! {
         is_reported_until("account.payment", "action_draft").await;
 
         let account = |kind: &str| odoo.id(&format!("account_account WHERE account_type = '{kind}'"));
-        let namesake = tenant.create("res.partner", &json!({"name": "Namesake"}));
-        for (kind, partner) in [("income", json!(false)), ("expense", json!(firm.customer())), ("asset_receivable", namesake)] {
+        let book_entry = |kind: &str, partner: Value| {
             let debit = json!({"account_id": account(kind), "partner_id": partner, "debit": 2});
             let credit = json!({"account_id": account("asset_cash"), "credit": 2});
             tenant.create("account.move", &json!({"line_ids": [[0, 0, debit], [0, 0, credit]]}));
             tenant.press("account.move", "action_post");
+        };
+        for kind in ["income", "expense"] {
+            book_entry(kind, json!(firm.customer()));
             is_reported_until("account.move", "button_draft").await;
         }
 
-        let rows = json!([[0, 0, {"name": "Refund", "price_unit": 3, "tax_ids": []}]]);
+        let rows = json!([[0, 0, {"name": "Refund", "price_unit": 2, "tax_ids": []}]]);
         tenant.create("account.move", &json!({"move_type": "out_refund", "partner_id": firm.customer(), "invoice_line_ids": rows}));
         tenant.press("account.move", "action_post");
-        firm.pay_out_by_hand(3, "Credit note");
-        firm.match_receivables("debit = 3 OR credit = 3");
+        firm.pay_out_by_hand(2, "Credit note");
+        firm.match_receivables("parent_state = 'posted' AND abs(amount_residual) = 2");
         is_reported_until("account.payment", "action_draft").await;
 
         // Only Enterprise posts a payment without a journal entry.
@@ -248,6 +245,13 @@ on_postgres! {
             odoo.database.execute(&format!("UPDATE public.account_payment SET state = 'in_process' WHERE id = {id}"));
             is_reported_until("account.payment", "action_draft").await;
         }
+
+        // The same amount does not concern the order if it went to another customer, or to none.
+        book_entry("income", json!(false));
+        book_entry("asset_receivable", tenant.create("res.partner", &json!({"name": "Namesake"})));
+        world.database().execute("UPDATE order_checks SET due_at = ordered_at");
+        firm.settle().await;
+        firm.expect(books, &[]);
     }
 
     async fn payouts_of_one_message_are_no_duplicates_of_each_other(world: World) {
@@ -259,7 +263,7 @@ on_postgres! {
         }
         firm.settle().await;
         firm.expect("-2.00 draft, -2.00 draft, -2.00 draft | 41.65, -2.00, -2.00, -2.00", &[]);
-        assert!(!firm.failures().contains("may be that money"), "{}", firm.failures());
+        assert_eq!(world.count("issues"), 0, "{}", firm.failures());
     }
 
     async fn a_credit_note_that_staff_pay_after_its_payout_is_an_issue(world: World) {
@@ -271,8 +275,8 @@ on_postgres! {
         firm.expect("-5.00 draft | 41.65, -5.00", &[]);
         firm.post_and_pay_credit_note();
         firm.settle().await;
-        firm.expect("-5.00 matched | 41.65, -5.00", &["order.settled"]);
-        assert!(firm.failures().contains("5.00 EUR more are booked as paid out"), "{}", firm.failures());
+        firm.expect("-5.00 matched | 41.65, -5.00", &["payment_differs"]);
+        assert!(firm.failures().contains("36.65 EUR in the shop and 31.65 EUR in the ERP"), "{}", firm.failures());
 
         firm.tenant.press("account.payment", "action_draft");
         firm.tenant.press("account.payment", "action_cancel");
@@ -293,7 +297,7 @@ on_postgres! {
         firm.settle().await;
         firm.refund(&order_id, "2", "3.00", 0).await;
         firm.settle().await;
-        firm.expect("-5.00 draft, -3.00 draft | 5.00, -5.00", &["order.settled"]);
+        firm.expect("-5.00 draft, -3.00 draft | 5.00, -5.00", &["payout_stopped"]);
 
         let memo = format!("{} refund 2", tenant.odoo.lines("name", "sale_order")[0]);
         firm.pay_out_by_hand(3, &memo);

@@ -208,7 +208,7 @@ async fn another_company_lends_no_customer_product_or_tax() {
         "{advice}"
     );
     let order = order(TAXED, |order| {
-        order["billing"]["email"] = json!("a@example.com")
+        order["billing"]["email"] = json!("a@example.com");
     });
     export(&odoo, &*gateway, &order).await.expect("it is sold");
     assert_eq!(

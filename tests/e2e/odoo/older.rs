@@ -49,10 +49,10 @@ fn translate(model: &str, values: &mut Value) {
     {
         match (model, field.as_str(), Odoo::version()) {
             (_, "is_storable", 17) => {
-                values["detailed_type"] = json!(if value == true { "product" } else { "consu" })
+                values["detailed_type"] = json!(if value == true { "product" } else { "consu" });
             }
             (_, "price_include_override", 17) => {
-                values["price_include"] = json!(value == "tax_included")
+                values["price_include"] = json!(value == "tax_included");
             }
             ("account.payment", "memo", 17) => values["ref"] = value,
             ("res.users", "group_ids", _) => values["groups_id"] = value,

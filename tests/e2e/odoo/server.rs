@@ -5,13 +5,16 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use reqwest::Url;
 use serde_json::{Value, json};
 
 use super::installation::{Process, create_template};
 use super::older;
+use super::variable::variable;
 use support::database::Database;
+use support::http1::Message;
 use support::raw::RawConnection;
 
 /// The Odoo of one test. Its database ends with this value.
@@ -115,10 +118,66 @@ impl Odoo {
             .expect("the key is text")
     }
 
+    /// The id of the journal in which payments by card are booked.
+    pub fn card_journal() -> &'static Value {
+        &template().made["journal"]
+    }
+
     /// The options of a connection to it. Payments by card are booked.
     pub fn options(&self) -> String {
-        let skus = json!({"rounding": "ROUNDING", "shipping": "SHIPPING", "discount": "DISCOUNT"});
-        json!({"database": self.name, "login": "service", "journals": {"card": template().made["journal"]}, "skus": skus}).to_string()
+        self.options_with(&json!({}))
+    }
+
+    /// The usual options, with those in `more` added or replaced.
+    pub fn options_with(&self, more: &Value) -> String {
+        let mut options = json!({
+            "database": self.name,
+            "login": "service",
+            "journals": {"card": Self::card_journal()},
+            "skus": {"rounding": "ROUNDING", "shipping": "SHIPPING", "discount": "DISCOUNT"},
+        });
+        for (name, value) in more.as_object().expect("an object") {
+            options[name] = value.clone();
+        }
+        options.to_string()
+    }
+
+    /// Copies all rows and counters into a schema that Odoo does not know.
+    pub fn back_up(&self) {
+        self.database.execute(
+            "CREATE SCHEMA backup;
+             CREATE TABLE backup.counters AS SELECT * FROM pg_sequences;
+             DO $$ DECLARE name text; BEGIN
+               FOR name IN SELECT tablename FROM pg_tables WHERE schemaname = 'public' LOOP
+                 EXECUTE format('CREATE TABLE backup.%I AS TABLE ONLY public.%I', name, name);
+               END LOOP;
+             END $$",
+        );
+    }
+
+    /// Returns to the state of [`Odoo::back_up`], so that ids and numbers are given out again.
+    pub fn restore(&self) {
+        // As a replica, PostgreSQL checks no foreign keys.
+        self.database.execute(
+            "SET session_replication_role = replica;
+             DO $$ DECLARE name text; BEGIN
+               FOR name IN SELECT tablename FROM pg_tables WHERE schemaname = 'public' LOOP
+                 EXECUTE format('DELETE FROM ONLY public.%I', name);
+                 EXECUTE format('INSERT INTO public.%I TABLE backup.%I', name, name);
+               END LOOP;
+             END $$;
+             SELECT setval(sequencename::text, coalesce(last_value, start_value), last_value IS NOT NULL)
+             FROM backup.counters;
+             RESET session_replication_role",
+        );
+        self.restart();
+    }
+
+    /// The CPU time that its server has used so far, without that of PostgreSQL.
+    pub fn cpu_time(&self) -> Duration {
+        let process = self.process.borrow();
+        let process = process.as_ref().expect("the tests have started this Odoo");
+        process.cpu_time()
     }
 
     /// A request of the administrator, such as `sale.order/action_cancel`. It must succeed.
@@ -190,6 +249,22 @@ impl Drop for Odoo {
     }
 }
 
+/// The model and the method that a request calls. Before version 19 they are named in its body.
+pub fn call_of(request: &Message) -> (String, String) {
+    let path = request.word(1);
+    if let Some((model, method)) = path
+        .strip_prefix("/json/2/")
+        .and_then(|call| call.split_once('/'))
+    {
+        return (model.to_owned(), method.to_owned());
+    }
+
+    let body: Value = serde_json::from_str(&request.body()).unwrap_or_default();
+    let arguments = &body["params"]["args"];
+    let [model, method] = [3, 4].map(|place| arguments[place].as_str().unwrap_or_default());
+    (model.to_owned(), method.to_owned())
+}
+
 fn template() -> &'static Template {
     static TEMPLATE: OnceLock<Template> = OnceLock::new();
     TEMPLATE.get_or_init(|| {
@@ -203,9 +278,4 @@ fn template() -> &'static Template {
         let owner = row["owner"].as_str().expect("a name is text").to_owned();
         Template { url: url.parse().expect("ODOO_TEMPLATE is a URL"), owner, made: row["value"].take() }
     })
-}
-
-#[expect(clippy::disallowed_methods, reason = "not a setting of the service")]
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
 }

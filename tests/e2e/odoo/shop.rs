@@ -68,8 +68,8 @@ pub fn new_order(id: u64) -> Value {
 /// Gives an order the totals of its lines.
 pub fn recalculate(order: &mut Value) {
     let [net, tax] = ["total", "total_tax"].map(|field| {
-        let lists =
-            ["line_items", "shipping_lines"].map(|list| order[list].as_array().expect("a list"));
+        let lists = ["line_items", "shipping_lines", "fee_lines"]
+            .map(|list| order[list].as_array().expect("a list"));
         let amounts = lists
             .into_iter()
             .flatten()
@@ -265,7 +265,7 @@ impl<'a> Shop<'a> {
         match status {
             "processing" => self.order["date_paid_gmt"] = self.order["date_created_gmt"].clone(),
             "completed" => {
-                self.order["date_completed_gmt"] = self.order["date_modified_gmt"].clone()
+                self.order["date_completed_gmt"] = self.order["date_modified_gmt"].clone();
             }
             _ => {}
         }
@@ -286,6 +286,16 @@ impl<'a> Shop<'a> {
             amount,
             goods,
         ));
+        self.save().await;
+    }
+
+    /// Deletes the newest refund.
+    pub async fn delete_refund(&mut self) {
+        self.refunds.pop();
+        self.order["refunds"]
+            .as_array_mut()
+            .expect("a list")
+            .remove(0);
         self.save().await;
     }
 

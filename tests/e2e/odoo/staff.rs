@@ -72,6 +72,28 @@ impl Tenant<'_> {
             "login = 'service'",
             &json!({&fields[0]: [[3, group]]}),
         );
+
+        // The poll would otherwise rely on the old right for a minute.
+        self.restart_poll();
+    }
+
+    /// Makes the administrator a full accountant, who may enter bank statements.
+    pub fn grant_full_accounting(&self) {
+        let group = self.odoo.id(
+            "res_groups WHERE id IN (SELECT res_id FROM ir_model_data WHERE name = 'group_account_user')",
+        );
+        self.change(
+            "res.users",
+            "login = 'admin'",
+            &json!({"group_ids": [[4, group]]}),
+        );
+    }
+
+    /// The id of the account on which the customers' invoices and payments are booked.
+    pub fn receivable_account(&self) -> i64 {
+        self.odoo
+            .id("account_account WHERE account_type = 'asset_receivable' \
+             AND id IN (SELECT account_id FROM account_move_line)")
     }
 
     /// The newest sale's state and total, and then each quantity that its warehouse has yet to

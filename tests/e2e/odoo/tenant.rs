@@ -1,17 +1,23 @@
 //! A tenant connected to a real Odoo: its API client, its relay, and a proxy in front of Odoo.
 
+use std::cell::RefCell;
 use std::net::SocketAddr;
+use std::process::Output;
+use std::rc::Rc;
+use std::time::Duration;
 
-use order_service::commands::Command;
+use order_service::commands::{Command, Service};
 use order_service::config::{Config, Secrets};
+use order_service::db::Pools;
 use order_service::store::connection::{Connection, Destination};
+use order_service::workers::erp_sync::ErpPoller;
 use serde_json::{Value, json};
 
 use super::server::Odoo;
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
 use support::process;
-use support::relay::{FAST, ManualRelay, SECRET, poll_erps, relay_config, remote, set, submit};
+use support::relay::{FAST, ManualRelay, SECRET, relay_config, remote, set, submit};
 use support::world::{TENANT, World};
 
 /// Odoo takes its time on a busy machine. No test lets a request run on, so an unknown outcome need
@@ -26,6 +32,8 @@ const SETTINGS: &[(&str, &str)] = &[
 pub struct Tenant<'a> {
     world: &'a World,
     config: Config,
+    /// It lasts like that of a running service, with its memory and its cache of master data.
+    poller: RefCell<Rc<ErpPoller>>,
     pub shop: Caller,
     pub relay: ManualRelay,
     pub proxy: LossyProxy,
@@ -45,11 +53,26 @@ impl<'a> Tenant<'a> {
         Self {
             world,
             relay: ManualRelay::of(&config),
+            poller: RefCell::new(poller(&config)),
             config,
             shop,
             proxy,
             odoo,
         }
+    }
+
+    /// Gives the connection the usual options, with those in `more` added or replaced.
+    pub fn set_options(&self, more: &Value) {
+        let connection = Connection {
+            options: self.odoo.options_with(more),
+            ..connection(&self.odoo, self.proxy.address())
+        };
+        set(self.world, &connection);
+    }
+
+    /// Lets the service invoice shipped orders, and pay out refunds.
+    pub fn keep_books(&self) {
+        self.set_options(&json!({"bookkeeping": {"invoice": "shipped", "payOutRefunds": true}}));
     }
 
     /// The customer `c` buys two mugs for 47.36. Returns the order's id.
@@ -62,10 +85,13 @@ impl<'a> Tenant<'a> {
         .await
     }
 
-    /// The customer `c` orders this. Returns the order's id.
+    /// The order's customer, or else the customer `c`, orders this. Returns the order's id.
     pub async fn order(&self, number: &str, mut order: Value) -> String {
         (order["channel"], order["externalOrderId"]) = (json!("web"), json!(number));
-        (order["customerId"], order["currency"]) = (json!("c"), json!("EUR"));
+        order["currency"] = json!("EUR");
+        if order["customerId"].is_null() {
+            order["customerId"] = json!("c");
+        }
         let answer = self
             .shop
             .post("/v1/orders", number, &order)
@@ -115,20 +141,23 @@ impl<'a> Tenant<'a> {
 
     /// Runs `erp reconcile`, which must find no difference.
     pub fn reconcile(&self) {
-        let settings = [&FAST[..1], SETTINGS, &[(SECRET.0, Odoo::key())]].concat();
-        let output = process::run(
-            self.world.database().url(),
-            &[
-                "erp",
-                "reconcile",
-                "--tenant",
-                TENANT,
-                "--since",
-                "2020-01-01",
-            ],
-            &settings,
-        );
+        let output = self.reconcile_with(&[]);
         assert!(output.status.success(), "{output:?}");
+    }
+
+    /// Runs `erp reconcile` with these further options.
+    pub fn reconcile_with(&self, options: &[&str]) -> Output {
+        let command = [
+            "erp",
+            "reconcile",
+            "--tenant",
+            TENANT,
+            "--since",
+            "2020-01-01",
+        ];
+        let arguments = [&command, options].concat();
+        let settings = [&FAST[..1], SETTINGS, &[(SECRET.0, Odoo::key())]].concat();
+        process::run(self.world.database().url(), &arguments, &settings)
     }
 
     /// Lets the relay work until it finds nothing to do. Every message must be delivered then.
@@ -144,11 +173,20 @@ impl<'a> Tenant<'a> {
 
     /// Polls Odoo for shipments and cancels. Returns why the poll failed.
     pub async fn poll(&self) -> Option<String> {
-        poll_erps(self.world, &self.config).await;
+        let database = self.world.database();
+        database.execute("UPDATE connections SET next_poll_at = NULL");
+
+        let poller = Rc::clone(&self.poller.borrow());
+        poller.run_once().await.expect("the database works");
         self.world
             .rows("SELECT poll_fault FROM connections WHERE kind = 'odoo'")[0]["poll_fault"]
             .as_str()
             .map(str::to_owned)
+    }
+
+    /// Gives the poll an empty memory and an empty cache, as a restart of the service does.
+    pub fn restart_poll(&self) {
+        self.poller.replace(poller(&self.config));
     }
 
     /// Moves Odoo's changes so far out of the polls' overlap. The next poll then reads a sale only if
@@ -158,6 +196,7 @@ impl<'a> Tenant<'a> {
             "sale_order",
             "stock_picking",
             "account_move",
+            "account_move_line",
             "account_payment",
         ] {
             let age = format!(
@@ -165,6 +204,12 @@ impl<'a> Tenant<'a> {
             );
             self.odoo.database.execute(&age);
         }
+
+        // The poll reads a recent change a second time, which would hide that it has missed the next
+        // one. It forgets those changes when its cursor goes back.
+        let rewind =
+            "UPDATE connections SET polled_until = polled_until - interval '1 millisecond'";
+        self.world.database().execute(rewind);
     }
 
     /// The warehouse ships so many pieces of a sale. Odoo makes a backorder of the rest.
@@ -220,6 +265,12 @@ impl<'a> Tenant<'a> {
             ),
         ]
     }
+}
+
+fn poller(config: &Config) -> Rc<ErpPoller> {
+    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("it opens");
+    let service = Service::for_workers(config, &pools);
+    Rc::new(ErpPoller::new(config, &pools, service))
 }
 
 /// SQL for our reference of the sale that has this name in Odoo.

@@ -196,6 +196,16 @@ on_both_databases! {
         assert_eq!(world.count("payments"), 2);
     }
 
+    async fn a_client_cannot_overpay_an_order_that_is_being_cancelled(world: World) {
+        let teller = teller(&world);
+        let order_id = order(&world, "o1", "9").await;
+        world.database().execute("UPDATE orders SET status = 'cancelling'");
+
+        let answer = pay(&teller, "p1", &order_id, "10", None).await;
+        assert_eq!(answer.error(), "Overpayment");
+        assert_eq!(world.count("payments"), 0);
+    }
+
     async fn a_payment_is_visible_only_to_its_tenant_and_scope(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "9").await;

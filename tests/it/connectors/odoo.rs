@@ -5,6 +5,7 @@ use order_service::connectors::{Failure, Gateway, MessageType, Outgoing, Receipt
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 
+mod bookkeeping;
 mod customers;
 mod lookup;
 mod money;

@@ -141,6 +141,24 @@ fn a_database_of_version_0_3_0_has_the_baseline_already() {
     }
 }
 
+/// Version 0.3.0 ignores the migrations that it does not know, and would start. It is stopped by its
+/// own first migration: that has to be pending, and has to fail, which its first statement does if
+/// the table `tenants` exists. With `ORDERS_MIGRATE=off`, a pending migration is enough.
+#[test]
+fn version_0_3_0_finds_its_first_migration_pending_and_cannot_apply_it() {
+    const FIRST_MIGRATION: &str = "__diesel_schema_migrations WHERE version = '20261130000001'";
+
+    for dialect in DIALECTS {
+        assert_eq!(Saved::V0_3.load(dialect).count(FIRST_MIGRATION), 1);
+
+        let upgraded = Saved::ALL.map(|saved| saved.upgraded(dialect).0);
+        for database in upgraded.iter().chain([&Database::migrated(dialect)]) {
+            assert_eq!(database.count(FIRST_MIGRATION), 0, "{dialect:?}");
+            assert!(database.everything().contains_key("tenants"));
+        }
+    }
+}
+
 #[test]
 fn all_data_of_an_upgraded_database_can_be_deleted() {
     for dialect in DIALECTS {

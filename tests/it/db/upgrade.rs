@@ -95,22 +95,40 @@ async fn every_order_has_the_balance_that_version_0_3_0_returned() {
     for saved in Saved::ALL {
         for dialect in DIALECTS {
             let (database, recording) = saved.upgraded(dialect);
-            let balances: Vec<Value> = serde_json::from_str(&saved.read(dialect, "balances.json"))
-                .expect("the balances are a list");
-            assert_eq!(json!(balances.len()), database.count("orders"));
-
-            let service = Process::serve(database.url(), &[]);
-            for expected in &balances {
-                let caller = caller_of(text(&expected["tenant"]), &service, &recording);
-                let path = format!("/v1/orders/{}", text(&expected["orderId"]));
-                let order = caller.get(&path).await.expect(200).json();
-                assert_eq!(
-                    order["balance"], expected["balance"],
-                    "{saved:?}, {dialect:?}: {}",
-                    expected["reference"]
-                );
-            }
+            assert_balances(saved, &database, &recording).await;
         }
+    }
+}
+
+/// Version 0.3.0 read the money that was booked by hand from the closed issues.
+#[tokio::test]
+async fn the_balances_no_longer_depend_on_closed_issues() {
+    for saved in Saved::ALL {
+        for dialect in DIALECTS {
+            let (database, recording) = saved.upgraded(dialect);
+            database.execute("DELETE FROM issues WHERE state = 'closed'");
+            assert_balances(saved, &database, &recording).await;
+        }
+    }
+}
+
+/// Expects every order to have the balance that version 0.3.0 returned for it.
+async fn assert_balances(saved: Saved, database: &Database, recording: &Value) {
+    let dialect = database.dialect();
+    let balances: Vec<Value> = serde_json::from_str(&saved.read(dialect, "balances.json"))
+        .expect("the balances are a list");
+    assert_eq!(json!(balances.len()), database.count("orders"));
+
+    let service = Process::serve(database.url(), &[]);
+    for expected in &balances {
+        let caller = caller_of(text(&expected["tenant"]), &service, recording);
+        let path = format!("/v1/orders/{}", text(&expected["orderId"]));
+        let order = caller.get(&path).await.expect(200).json();
+        assert_eq!(
+            order["balance"], expected["balance"],
+            "{saved:?}, {dialect:?}: {}",
+            expected["reference"]
+        );
     }
 }
 

@@ -5,15 +5,16 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use connector::erp::changes::{Parcel, SoldLine};
-use connector::erp::{Capabilities, ChangedSale};
+use connector::erp::Capabilities;
 use connector::shop::{ShopPayment, ShopRefund, Snapshot, Stage};
 use model::body::Body;
 use model::ledger::{CancelledBy, Fulfilment, Ledger, OrderState, StoredLedger};
 use model::money::Currency;
 use model::order::Order;
 use model::refund::Refund;
+use model::sale::{ErpId, Sale as ErpSale, SaleLine, SaleShipment, SaleStatus, ShippedPart};
 use order_service::db::Timestamp;
+use order_service::order::bookkeeping::BookkeepingProgress;
 use order_service::order::differences;
 use order_service::store::order::Status;
 use order_service::workers::erp_sync::plan as erp;
@@ -158,18 +159,23 @@ fn a_cancelled_sale_is_not_followed_while_the_customer_has_a_removed_line() {
         refunds: Refunds::None,
         is_current: true,
     };
-    let mut sale = ChangedSale {
-        returns: vec!["IN/1".to_owned()],
-        ..case.changed_sale()
+    let mut sale = ErpSale {
+        returns: Some(vec!["IN/1".to_owned()]),
+        ..case.erp_sale()
     };
-    let removed = SoldLine {
-        id: 99,
+    let mut lines = sale.lines.take().expect("it has a line");
+    let removed = SaleLine {
+        id: ErpId("99".to_owned()),
         line_id: Some("removed".to_owned()),
-        ..sale.lines[0].clone()
+        ..lines[0].clone()
     };
-    sale.lines[0].returned = Decimal::ONE;
+
+    lines[0].returned = Decimal::ONE;
+    sale.lines = Some(lines.clone());
     assert_eq!(describe(&sale, &case.facts()), "return 1 cancel");
-    sale.lines.push(removed);
+
+    lines.push(removed);
+    sale.lines = Some(lines);
     assert_eq!(
         describe(&sale, &case.facts()),
         "return 1 !cancelled_after_shipping"
@@ -187,6 +193,10 @@ fn another_issue_hides_only_the_differences_that_it_can_explain() {
         (C::RefundNotSent, IssueState::Open, "net_sale", false),
         (C::RefundNotSent, IssueState::Closed, "net_sale", true),
         (C::RefundNotSent, IssueState::Open, "not_stopped", true),
+        (C::RefundNotSent, IssueState::Open, "net_paid", false),
+        (C::RefundNotSent, IssueState::Open, "lost_shipment", true),
+        (C::RefundNotSent, IssueState::Open, "lost_invoice", true),
+        (C::PaymentNotSent, IssueState::Open, "net_paid", false),
         (C::PaymentNotSent, IssueState::Open, "shortfall", true),
         (C::ChangeRejected, IssueState::Open, "shortfall", true),
         // As version 0.2 has closed it.
@@ -206,7 +216,14 @@ fn another_issue_hides_only_the_differences_that_it_can_explain() {
             &json!({"books": {"total": 1, "toInvoice": 1, "reversed": 0}, "differences": found}),
         );
         let mut issues = IssueList(vec![(Issue::new(other), state)]);
-        differences::review(&mut issues, &comparison, &ledger, Capabilities::ALL, false);
+        differences::review(
+            &mut issues,
+            &comparison,
+            &ledger,
+            Capabilities::ALL,
+            false,
+            &BookkeepingProgress::COMPLETE,
+        );
         assert_eq!(
             issues.has_open(&C::matching(C::is_of_comparison)),
             is_raised,
@@ -267,7 +284,7 @@ fn every_state_of_the_erp_has_exactly_one_result() {
         }));
     }
     check(FROM_THE_ERP, &cases, |case| {
-        describe(&case.changed_sale(), &case.facts())
+        describe(&case.erp_sale(), &case.facts())
     });
 }
 
@@ -281,9 +298,10 @@ fn a_kit_counts_when_it_is_complete_and_does_not_finish_the_order_early() {
     };
     // Two kits are ordered, and the first parcel has four components.
     for (complete_kits, expected) in [(0, "ship 0"), (1, "ship 1")] {
-        let mut sale = case.changed_sale();
-        (sale.lines[0].moves, sale.lines[0].kits_delivered) =
-            (vec![(1, 4.into())], Some(complete_kits.into()));
+        let mut sale = case.erp_sale();
+        let kit = &mut sale.lines.as_mut().expect("it has a line")[0];
+        kit.shipped[0].qty = 4.into();
+        kit.kits_delivered = Some(complete_kits.into());
         assert_eq!(describe(&sale, &case.facts()), expected);
     }
 }
@@ -296,8 +314,12 @@ fn no_tracking_number_or_parcel_is_dropped_without_an_issue() {
         refunds: Refunds::None,
         is_current: true,
     };
-    let mut sale = case.changed_sale();
-    sale.parcels[0].tracking_numbers = (0..40).map(|number| format!("{number:020}")).collect();
+    let mut sale = case.erp_sale();
+    let tracking_numbers: Vec<String> = (0..40).map(|number| format!("{number:020}")).collect();
+    sale.shipments = Some(vec![SaleShipment {
+        tracking_numbers: tracking_numbers.clone(),
+        ..parcel(1)
+    }]);
     let numbers = erp::plan(&sale, &case.facts())
         .into_iter()
         .filter_map(|action| match action {
@@ -309,10 +331,10 @@ fn no_tracking_number_or_parcel_is_dropped_without_an_issue() {
         });
     assert_eq!(
         numbers.collect::<Vec<_>>().join(", "),
-        sale.parcels[0].tracking_numbers.join(", ")
+        tracking_numbers.join(", ")
     );
 
-    sale.parcels = (1..=102).map(parcel).collect();
+    sale.shipments = Some((1..=102).map(parcel).collect());
     let actions = erp::plan(&sale, &case.facts());
     let Some(erp::Action::Raise(issue)) = actions.get(100) else {
         panic!("{:?}", actions.last())
@@ -535,6 +557,7 @@ impl ShopCase {
             corrected_at: None,
             has_corrected_address: false,
             has_only_old_refunds: false,
+            manual_bookings: Vec::new(),
         })
     }
 
@@ -567,20 +590,16 @@ impl ShopCase {
     }
 }
 
-fn parcel(id: i64) -> Parcel {
-    let number = format!("OUT/{id}");
-    Parcel {
-        id,
-        number,
-        carrier: None,
-        tracking_numbers: Vec::new(),
-        tracking_url: None,
-        shipped_at: None,
+fn parcel(id: i64) -> SaleShipment {
+    SaleShipment {
+        id: ErpId(id.to_string()),
+        number: format!("OUT/{id}"),
+        ..SaleShipment::default()
     }
 }
 
 /// The plan for a sale. A shipment is described by its number of pieces.
-fn describe(sale: &ChangedSale, facts: &erp::SaleFacts) -> String {
+fn describe(sale: &ErpSale, facts: &erp::SaleFacts) -> String {
     let actions = erp::plan(sale, facts)
         .into_iter()
         .map(|action| match action {
@@ -640,24 +659,33 @@ impl ErpCase {
         }
     }
 
-    fn changed_sale(self) -> ChangedSale {
-        let ids = 1..=self.parcels().0;
-        let line = SoldLine {
+    fn erp_sale(self) -> ErpSale {
+        let parcels: Vec<SaleShipment> = (1..=self.parcels().0).map(parcel).collect();
+        let shipped = parcels.iter().map(|parcel| ShippedPart {
+            shipment: parcel.id.clone(),
+            qty: Decimal::ONE,
+        });
+        let line = SaleLine {
             line_id: Some("1".to_owned()),
             sku: Some("RENAMED".to_owned()),
             qty: 2.into(),
             is_service: self.sale == Sale::Virtual,
-            moves: ids.clone().map(|id| (id, Decimal::ONE)).collect(),
+            shipped: shipped.collect(),
             returned: u8::from(self.sale == Sale::Returned).into(),
-            ..SoldLine::default()
+            ..SaleLine::default()
         };
-        ChangedSale {
-            cancelled: matches!(self.sale, Sale::Cancelled | Sale::CancelledLate),
+        let status = match self.sale {
+            Sale::Cancelled | Sale::CancelledLate => SaleStatus::Cancelled,
+            _ => SaleStatus::Confirmed,
+        };
+
+        ErpSale {
+            status,
             is_finished: !matches!(self.sale, Sale::Open | Sale::FirstParcel),
-            lines: vec![line],
-            parcels: ids.map(parcel).collect(),
-            returns: Vec::from_iter((self.sale == Sale::Returned).then(|| "IN/1".to_owned())),
-            ..ChangedSale::default()
+            lines: Some(vec![line]),
+            shipments: Some(parcels),
+            returns: (self.sale == Sale::Returned).then(|| vec!["IN/1".to_owned()]),
+            ..ErpSale::default()
         }
     }
 
@@ -681,6 +709,9 @@ impl ErpCase {
             erased: false,
             is_current: self.is_current,
             payments: Vec::new(),
+            payouts: Vec::new(),
+            attributed: Vec::new(),
+            last: None,
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Orders: body validation, lifecycle, history and erasure.
+//! Orders: body validation, lifecycle, bookkeeping, history and erasure.
 
 mod body;
+mod bookkeeping;
 mod erase;
 mod history;
 mod lifecycle;

@@ -25,6 +25,38 @@ const LAYERS: &[&str] = &[
     "id",
 ];
 
+/// The modules of the Odoo connector, under the same rule.
+const ODOO_LAYERS: &[&str] = &[
+    "lib",
+    "cancel",
+    "amend",
+    "bookkeeping",
+    "changes",
+    "export",
+    "payment",
+    "stock",
+    "setup",
+    "read",
+    "rounding",
+    "mapping",
+    "master_data",
+    "period",
+    "posting",
+    "lock",
+    "log_note",
+    "lookup",
+    "rights",
+    "session",
+    "failure",
+    "api",
+    "totals",
+    "instructions",
+    "warning",
+    "external_id",
+    "options",
+    "record",
+];
+
 const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
 /// The modules that may use Diesel. There is no repository layer: a read handler has its own query.
 const STORAGE: &[&str] = &[
@@ -89,6 +121,30 @@ pub const RULES: &[Rule] = &[
                 "use crate::money::Amount; mod line { use super::super::json; }",
             ),
             ("src/main.rs", "use order_service::app::App;"),
+        ],
+    },
+    Rule {
+        name: "the Odoo connector has no import cycle",
+        scope: Scope::Service,
+        check: upward_uses_in_odoo,
+        bad: &[
+            ("crates/odoo/src/read.rs", "use crate::amend::Goal;"),
+            ("crates/odoo/src/api.rs", "use super::session::Session;"),
+            ("crates/odoo/src/api/rpc.rs", "use crate::{record, lookup};"),
+            (
+                "crates/odoo/src/read/money.rs",
+                "fn f() { super::super::payment::memo(); }",
+            ),
+            ("crates/odoo/src/stock.rs", "use crate::Odoo;"),
+            ("crates/odoo/src/somewhere.rs", "fn f() {}"),
+        ],
+        good: &[
+            (
+                "crates/odoo/src/amend/lines.rs",
+                "use super::goal::Goal; use crate::{read, record::SALE}; pub(crate) fn f() {}",
+            ),
+            ("crates/odoo/src/lib.rs", "use crate::amend;"),
+            ("crates/tryton/src/api.rs", "use crate::Tryton;"),
         ],
     },
     Rule {
@@ -186,6 +242,37 @@ fn upward_uses(file: &Source) -> Vec<Violation> {
             line: mention.line,
             advice,
         });
+    }
+    violations
+}
+
+fn upward_uses_in_odoo(file: &Source) -> Vec<Violation> {
+    let Some(path) = file.path.strip_prefix("crates/odoo/src/") else {
+        return Vec::new();
+    };
+    let module = path.split(['/', '.']).next().unwrap_or_default();
+    let Some(own) = ODOO_LAYERS.iter().position(|name| *name == module) else {
+        return vec![Violation {
+            line: 1,
+            advice: format!("give the module `{module}` a layer in tests/it/tidy/layers.rs"),
+        }];
+    };
+
+    let mut violations = Vec::new();
+    for mention in &file.mentions {
+        // A path with `super` is resolved from the root of the repository, and not of the crate.
+        let names: Vec<&str> = mention.names.iter().map(String::as_str).collect();
+        let (["crate", "crates", "odoo", "src", other, ..] | ["crate", other, ..]) = names[..]
+        else {
+            continue;
+        };
+
+        if !ODOO_LAYERS[own..].contains(&other) {
+            violations.push(Violation {
+                line: mention.line,
+                advice: format!("`{module}` must not depend on `{other}`"),
+            });
+        }
     }
     violations
 }

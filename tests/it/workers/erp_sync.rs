@@ -1,10 +1,8 @@
 //! Polling an ERP, against a fake that replays the responses of a real Odoo 19.
 //! `tests/e2e/tryton/poll.rs` polls a real Tryton.
 
-use order_service::commands::Service;
-use order_service::db::{Db, Pools, Timestamp};
+use order_service::db::{Db, Timestamp};
 use order_service::store::connection::{Connection, Destination};
-use order_service::workers::erp_sync::ErpPoller;
 use serde_json::{Value, json};
 
 use support::http::Caller;
@@ -14,6 +12,7 @@ use support::relay::{ManualRelay, poll_erps, relay_config, remote, set};
 use support::world::{TENANT, World, on_either_database};
 
 mod check;
+mod cost;
 
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
     let shop = world.caller(
@@ -149,9 +148,10 @@ on_either_database! {
                 odoo.payments.push(json!({"id": id}));
             });
             let before = odoo.all_requests().len();
-            let page = crate::connectors::sales::gateway(&connection).changes(days_ago(&world, 1), 0).await.expect("it is read");
+            let references: Vec<String> = (1..=id).map(|id| format!("web/{id}")).collect();
+            let sales = crate::connectors::sales::gateway(&connection).sales(&references).await.expect("it is read");
             requests.push(odoo.all_requests().len() - before);
-            let net_sales: Vec<_> = page.sales.iter().flat_map(|sale| &sale.books).map(|books| books.net_sale(false).to_string()).collect();
+            let net_sales: Vec<_> = sales.iter().flat_map(|sale| &sale.books).map(|books| books.figures().net_sale(false).to_string()).collect();
             assert_eq!(net_sales, vec!["20"; requests.len()]);
         }
         // The first page also fills the cache.
@@ -159,7 +159,7 @@ on_either_database! {
     }
 
     async fn goods_are_open_once_they_are_planned(world: World) {
-        use model::ledger::Dispatch::{Held, Idle, Open};
+        use model::sale::Dispatch::{Held, Idle, Open};
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         let step = |id: u32, from: &str, qty: u32| json!({"id": id, "state": "confirmed", "product_uom_qty": qty,
@@ -178,7 +178,8 @@ on_either_database! {
             let options = json!({"database": "shop", "target": target}).to_string();
             let connection = Connection { options, ..remote(TENANT, Destination::Erp, "odoo", &odoo.url()) };
             let sales = crate::connectors::sales::gateway(&connection).sales(&["web/1".to_owned()]).await.expect("it is read");
-            assert_eq!((sales[0].lines[1].open, sales[0].dispatch), (open.map(rust_decimal::Decimal::from), dispatch), "{case}");
+            let line = sales[0].lines.iter().flatten().find(|line| line.id.0 == "0").expect("it has lines");
+            assert_eq!((line.open, sales[0].dispatch), (open.map(rust_decimal::Decimal::from), Some(dispatch)), "{case}");
         }
     }
 
@@ -270,24 +271,6 @@ on_either_database! {
         );
         assert_eq!(ManualRelay::new(&world, &[]).step().await, 1);
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
-    }
-
-    async fn poll_resumes_after_rate_limit(world: World) {
-        let odoo = FakeOdoo::start();
-        let shop = connect(&world, &odoo);
-        for id in 1..=11 {
-            sell(&world, &shop, id).await;
-            odoo.with(|odoo| odoo.changed.push(sale(id, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])])));
-        }
-        let config = relay_config(world.database(), &[]);
-        let pools = Pools::single(&config.database, config.erp_timeout).expect("it opens");
-        let poller = ErpPoller::new(&config, &pools, Service::for_workers(&config, &pools));
-        for expected in [(10, 1), (11, 0)] {
-            odoo.with(|odoo| odoo.pages_left = Some(1));
-            world.database().execute("UPDATE connections SET next_poll_at = NULL");
-            poller.run_once().await.expect("the database works");
-            assert_eq!((world.count("shipments"), world.count("connections WHERE poll_fault IS NOT NULL")), expected);
-        }
     }
 
     async fn missing_permission_is_reported_and_loses_nothing(world: World) {

@@ -1,13 +1,19 @@
 //! Orders that are compared with figures which the test chooses, in place of an ERP's.
 
-use model::ledger::{ErpGoods, ErpSale};
+use model::comparison::{ComparisonContext, compare};
+use model::ledger::DocumentKind;
+use model::sale::{
+    Dispatch, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks, SaleDocument, SaleLine,
+};
 use order_service::connectors;
 use order_service::db::Db;
 use order_service::issues::of_erp;
+use order_service::order::bookkeeping::BookkeepingProgress;
 use order_service::order::{differences, ledger};
 use order_service::store::connection::{Connection, Destination};
 use order_service::store::order;
 use order_service::store::order_check::{self, Check, Verdict};
+use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::odoo::OPTIONS;
@@ -45,6 +51,41 @@ pub async fn exported<const N: usize>(world: &World, customers: [&str; N]) -> [S
     order_ids.try_into().expect("one for each customer")
 }
 
+/// The sale of an [`exported`] order, with its three mugs on a delivery, and without books or money.
+pub fn open_sale(reference: &str) -> Sale {
+    let mugs = SaleLine {
+        line_id: Some("1".to_owned()),
+        qty: 3.into(),
+        open: Some(3.into()),
+        ..SaleLine::default()
+    };
+
+    Sale {
+        reference: reference.to_owned(),
+        number: Some("S00001".to_owned()),
+        dispatch: Some(Dispatch::Open),
+        lines: Some(vec![mugs]),
+        shipments: Some(Vec::new()),
+        returns: Some(Vec::new()),
+        ..Sale::default()
+    }
+}
+
+/// A posted invoice of a sale.
+pub fn posted_invoice(number: &str, total: Decimal) -> SaleDocument {
+    SaleDocument {
+        id: ErpId(number.to_owned()),
+        kind: DocumentKind::Invoice,
+        origin: DocumentOrigin::Sale,
+        number: Some(number.to_owned()),
+        status: DocumentStatus::Posted,
+        was_posted: true,
+        is_collective: false,
+        day: None,
+        total,
+    }
+}
+
 /// Checks an order against a sale that has all its goods on a delivery, and one invoice.
 pub fn check(world: &World, order_id: &str, invoice: &str, total: &str) {
     let db =
@@ -53,26 +94,30 @@ pub fn check(world: &World, order_id: &str, invoice: &str, total: &str) {
         .expect("the database works")
         .expect("the order exists");
     let ledger = ledger::load(db, TENANT, &row).expect("the database works");
-    let invoice = json!({"kind": "invoice", "number": invoice, "posted": true, "total": total});
-    let books = json!({"total": total, "toInvoice": "0", "reversed": "0", "documents": [invoice]});
-    let lines = ledger.order().items.iter().map(|line| {
-        (
-            line,
-            ErpGoods {
-                open: Some(line.qty),
-                ..ErpGoods::default()
-            },
-        )
-    });
-    let comparison = ledger.compare(&ErpSale {
-        books: Some(order::read(&books.to_string()).expect("they are books")),
-        lines: lines.collect(),
-        ..ErpSale::default()
-    });
+
+    let total = total.parse().expect("it is an amount");
+    let books = SaleBooks {
+        total,
+        documents: vec![posted_invoice(invoice, total)],
+        ..SaleBooks::default()
+    };
+    let sale = Sale {
+        books: Some(books),
+        ..open_sale(&row.reference)
+    };
+    let comparison = compare(&ledger, &sale, &ComparisonContext::default());
+
     let erp = connectors::capabilities(db, TENANT).expect("the database works");
     let mut verdict = Verdict::NotChecked;
     of_erp::update(db, TENANT, &row, |issues| {
-        verdict = differences::review(issues, &comparison, &ledger, erp, false);
+        verdict = differences::review(
+            issues,
+            &comparison,
+            &ledger,
+            erp,
+            false,
+            &BookkeepingProgress::COMPLETE,
+        );
     })
     .expect("the database works");
     let check = Check {

@@ -6,10 +6,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+mod books;
+mod changes;
 mod external_ids;
 mod polled;
 mod totals;
 
+pub use books::Match;
+pub use changes::Polls;
 use totals::TAXES;
 
 use super::erp::{Request, http_response};
@@ -105,8 +109,8 @@ pub struct Odoo {
     pub changed: Vec<Value>,
     /// The invoices and credit notes of `changed`, with their rows.
     pub documents: Vec<Value>,
-    /// How many more pages of `changed` it serves. `None` is unlimited.
-    pub pages_left: Option<u8>,
+    /// What polls have asked for, and the other records that they find.
+    pub polls: Polls,
     /// Extra header lines for successful responses.
     pub headers: String,
     /// The only sales order, as a lagging replica returns it.
@@ -115,6 +119,8 @@ pub struct Odoo {
     pub credit_notes: Vec<Value>,
     /// Its payments.
     pub payments: Vec<Value>,
+    /// What is matched of its documents and payments.
+    pub matches: Vec<Match>,
     /// Its contacts, as they were sent.
     pub partners: Vec<Value>,
     /// The notes posted on orders.
@@ -262,7 +268,10 @@ impl Odoo {
             },
             "check_object_reference" => self.cached_external_id(sent),
             "get_external_id" => Ok(self.external_ids_of(model, sent)),
-            "web_search_read" => Ok(self.read_nested(model, &sent["domain"])),
+            "web_search_read" => match self.respond_to_poll(model, sent) {
+                Some(response) => Ok(response),
+                None => Ok(self.read_nested(model, &sent["domain"])),
+            },
             "load" => self.load(model, sent),
             "read" | "action_post" if model == "account.payment" => {
                 let payment = self
@@ -275,6 +284,10 @@ impl Odoo {
                 }
                 Ok(json!([payment]))
             }
+            "create" if model == "sale.advance.payment.inv" => Ok(json!([1])),
+            "create_invoices" => Ok(self.create_invoice()),
+            "action_post" => Ok(self.post_document(sent)),
+            "reconcile" => Ok(self.reconcile(sent)),
             "read" if model == "account.move" => {
                 let id = sent["ids"][0].clone();
                 Ok(self
@@ -372,7 +385,7 @@ impl Odoo {
                     .to_lowercase()
                     .contains(&text(part).to_lowercase())
             }
-            ("origin", wanted) => row["sent"][0]["origin"] == *wanted,
+            ("origin", wanted) if condition[1] == "=" => row["sent"][0]["origin"] == *wanted,
             ("ref", any) => any
                 .as_array()
                 .is_some_and(|any| any.contains(&row["sent"][0]["ref"])),

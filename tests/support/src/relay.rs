@@ -140,7 +140,9 @@ impl ManualRelay {
                 return;
             }
         }
-        panic!("the relay still finds work after 200 rounds");
+
+        let details = world.rows("SELECT DISTINCT detail FROM attempts");
+        panic!("the relay still finds work after 200 rounds: {details:?}");
     }
 }
 

@@ -21,6 +21,8 @@ pub enum Action {
     Cut,
     /// Rejects it as the real system would.
     Reject,
+    /// Rejects it, because someone else has just done the same.
+    ExecuteThenReject,
     /// Rejects it with this message.
     RejectWith(&'static str),
     /// Responds with this status and a JSON error of this name.
@@ -178,6 +180,10 @@ fn serve<B: Behaviour>(state: &State<B>, mut stream: TcpStream) {
         }
         Action::Cut => None,
         Action::Reject => Some(B::rejection(&name)),
+        Action::ExecuteThenReject => {
+            inner.erp.execute(&request);
+            Some(B::rejection(&name))
+        }
         Action::RejectWith(message) => Some(B::rejection_with(&name, message)),
         Action::Error(status, name) => Some(error(status, name)),
         Action::ExecuteThenError(name) => {

@@ -3,7 +3,7 @@
 
 use clap::{Args, ValueEnum};
 use model::body::{List, Text};
-use model::ledger::{Fulfilment, Ledger};
+use model::ledger::Ledger;
 use model::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -64,9 +64,9 @@ impl Bookkeeping {
 
         match self.invoice {
             None => false,
-            Some(InvoiceWhen::Shipped) => has_shipped(ledger),
+            Some(InvoiceWhen::Shipped) => ledger.has_shipped(),
             Some(InvoiceWhen::Paid) => {
-                has_shipped(ledger) || (ledger.balance().is_paid() && ledger.stop().is_none())
+                ledger.has_shipped() || (ledger.balance().is_paid() && ledger.stop().is_none())
             }
         }
     }
@@ -87,16 +87,6 @@ pub fn with_start(options: String, previous: &str, now: Timestamp) -> String {
     let mut options: Value = serde_json::from_str(&options).expect("it has just been read");
     options[FIELD] = json!(new);
     options.to_string()
-}
-
-/// Whether all has left that will. After a first parcel, a full refund stops the rest for good.
-#[must_use]
-pub fn has_shipped(ledger: &Ledger) -> bool {
-    match ledger.fulfilment() {
-        Fulfilment::Open => false,
-        Fulfilment::Partly => ledger.balance().is_fully_refunded(),
-        Fulfilment::Shipped => true,
-    }
 }
 
 /// When an order is invoiced.

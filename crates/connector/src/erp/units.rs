@@ -1,5 +1,7 @@
 //! Maps UN/ECE Recommendation 20 unit codes to the ERPs' units.
 
+pub use model::order::counts_pieces;
+
 /// The code, Tryton's symbol and Odoo's external id. Pieces are absent, because they are counted in
 /// the product's unit.
 const KNOWN: &[(&str, &str, &str)] = &[
@@ -29,15 +31,6 @@ const KNOWN: &[(&str, &str, &str)] = &[
     ("KWH", "kW⋅h", ""),
     ("MWH", "MW⋅h", ""),
 ];
-
-/// The codes for pieces.
-const PIECES: [&str; 3] = ["C62", "H87", "EA"];
-
-/// Whether the code means pieces, which are counted in the product's own unit.
-#[must_use]
-pub fn counts_pieces(code: &str) -> bool {
-    PIECES.contains(&code)
-}
 
 /// Tryton's symbol of a unit.
 #[must_use]

@@ -135,7 +135,7 @@ impl Ledger {
         self.repay_overpayment_from_credits();
     }
 
-    /// Adds a payment, unless it is higher than what is unpaid.
+    /// Adds a payment, unless it is higher than what is known to be unpaid.
     fn add_payment(&mut self, payment: &Payment) -> Result<(), LedgerRejection> {
         if !self.state.takes_payments() {
             return Err(LedgerRejection::WrongState(self.state));
@@ -145,16 +145,20 @@ impl Ledger {
         // This comes before the check of the amount, because it raises what is unpaid.
         self.unwaive_refunds_made_after(payment.paid_at, payment.amount);
 
+        // Edits do not reach an order that is cancelled or being cancelled, so its total may be out
+        // of date. The order costs 30 here, but the shop has raised it to 70, and the customer has
+        // paid that. The first payment therefore counts as the whole price, whatever its amount.
+        let may_total_be_outdated = !self.state.is_active();
+        let may_exceed_total = may_total_be_outdated && self.paid.is_zero();
         if let Some(unpaid) = self.balance().payable()
             && payment.amount > unpaid
+            && !may_exceed_total
         {
             return Err(LedgerRejection::Overpayment(unpaid));
         }
         self.paid += payment.amount;
 
-        // Edits do not reach an order that is cancelled or being cancelled, so its total may be out
-        // of date. A lower payment may then have been the whole price, and counts as such.
-        if !self.state.is_active() && !self.balance().is_paid() {
+        if may_total_be_outdated && !self.balance().is_paid() {
             self.was_paid_in_full = true;
         }
         Ok(())

@@ -145,6 +145,17 @@ impl Ledger {
         goods.open()
     }
 
+    /// Whether all has left that will. After a first shipment, a full refund stops the rest for
+    /// good.
+    #[must_use]
+    pub fn has_shipped(&self) -> bool {
+        match self.fulfilment {
+            Fulfilment::Open => false,
+            Fulfilment::Partly => self.balance().is_fully_refunded(),
+            Fulfilment::Shipped => true,
+        }
+    }
+
     /// Whether every product is shipped or credited.
     #[must_use]
     pub fn has_nothing_open(&self) -> bool {
@@ -191,7 +202,7 @@ impl Ledger {
     /// Whether the credits that name no pieces cover the price of all returned pieces that no
     /// refund names. `unlisted_returns` adds quantities that have come back, but are not in the
     /// ledger's returns. A piece without a price is never covered.
-    pub(super) fn do_credits_cover_returns(
+    pub(crate) fn do_credits_cover_returns(
         &self,
         unlisted_returns: &[(&OrderLine, Decimal)],
     ) -> bool {

@@ -18,6 +18,10 @@ use crate::refund::{Refund, RefundedLine};
 use crate::shipment::ShippedLine;
 use crate::tolerance;
 
+/// Stands among the lowered lines for a discount: an edit that has lowered the total, but no
+/// quantity. It is stored, and no `lineId` is empty.
+const DISCOUNT: &str = "";
+
 crate::body! {
     /// What a refund means for the sale. A later edit of the order can change the split.
     pub struct Split {
@@ -52,6 +56,28 @@ impl RefundEntry {
     #[must_use]
     pub fn credited(&self) -> Decimal {
         self.refund.amount - self.split.repaid
+    }
+
+    /// The money that has gone back to the customer: the refund less its waived part.
+    #[must_use]
+    pub fn moved(&self) -> Decimal {
+        self.refund.amount - self.split.waived
+    }
+
+    /// Tells a credit that an edit has changed from the earlier credits of the same refund. It is
+    /// the amount and the pieces, such as `12.5 1`, or `None` while the credit is the whole refund.
+    ///
+    /// Credit notes are recognised by this text, so it must never change.
+    #[must_use]
+    pub fn credit_revision(&self) -> Option<String> {
+        let credited_pieces: Decimal = self.split.items.iter().map(|item| item.qty).sum();
+        let refunded_pieces: Decimal = self.refund.items.iter().map(|item| item.qty).sum();
+        if self.split.repaid.is_zero() && credited_pieces == refunded_pieces {
+            return None;
+        }
+
+        let amount = self.credited().normalize();
+        Some(format!("{amount} {}", credited_pieces.normalize()))
     }
 
     /// The refund with only the amount and the lines of its credit note. Returns `None` if the
@@ -227,7 +253,7 @@ fn whole_pieces(share: Decimal, qty: Decimal) -> Decimal {
 impl Ledger {
     /// Splits a new refund into a repayment and a credit, without adding the refund to the ledger.
     ///
-    /// A refund repays any overpayment first. But pieces of a line that no edit has lowered always
+    /// A refund repays any overpayment first. But pieces of a line that no edit has reduced
     /// stay a credit, because they are not what was overpaid. For example, the shop removes the
     /// book from the paid order, so 20 are overpaid. A refund of 20 that names the book, or
     /// nothing, is a repayment. A refund of 20 that names two mugs is a credit, and 20 remain
@@ -244,12 +270,12 @@ impl Ledger {
 
         // The repayment is cut from the first lines, so the lowered lines move to the front.
         if possible_repayment > Decimal::ZERO {
-            items.sort_by_key(|item| !self.may_line_be_overpaid(&item.line_id));
+            items.sort_by_key(|item| !self.may_be_overpaid(item));
         }
 
         let must_stay_credit: Decimal = items
             .iter()
-            .filter(|item| names_pieces(item) && !self.may_line_be_overpaid(&item.line_id))
+            .filter(|item| names_pieces(item) && !self.may_be_overpaid(item))
             .map(|item| refunded_value(item, &self.order))
             .sum();
         let repayment = possible_repayment.min(refund.amount - must_stay_credit);
@@ -273,12 +299,26 @@ impl Ledger {
         self.lowered_lines.contains(line_id) && self.order.line(line_id).is_none()
     }
 
-    /// Whether an overpayment can stem from this line, because an edit has lowered the line.
+    /// Whether this line of a refund can be meant to return an overpayment.
     ///
-    /// Version 0.2 did not record which lines an edit lowered. So if none is recorded, any line can
-    /// be the cause.
-    fn may_line_be_overpaid(&self, line_id: &str) -> bool {
-        self.lowered_lines.is_empty() || self.lowered_lines.contains(line_id)
+    /// That is so if an edit has reduced the line. A discount reduces no line: after a discount of
+    /// 5, a refund of 10 that names a mug is for that mug, and the 5 are still owed. But a refund
+    /// of 5 that names a mug does not pay for it, and returns the discount.
+    fn may_be_overpaid(&self, item: &RefundedLine) -> bool {
+        // Version 0.2 did not record what an edit lowered, so any line can be the cause.
+        if self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id) {
+            return true;
+        }
+        if !self.lowered_lines.contains(DISCOUNT) {
+            return false;
+        }
+
+        let line = self.order.line(&item.line_id);
+        let Some(price) = line.and_then(|line| self.order.price_of(line, item.qty)) else {
+            return false;
+        };
+        let rounding = tolerance::whole_pieces(self.order.minor_unit());
+        refunded_value(item, &self.order) + rounding < price
     }
 
     /// Adjusts the refunds after an edit, so that goods which were first refunded and are now also
@@ -306,9 +346,11 @@ impl Ledger {
         }
     }
 
-    /// Remembers the lines of the `previous` order that an edit has removed, reduced or made
-    /// cheaper.
+    /// Remembers the lines of the `previous` order that an edit has removed or reduced. If the edit
+    /// has lowered the total without that, it has granted a [`DISCOUNT`].
     fn record_lowered_lines(&mut self, previous: &Order) {
+        let mut is_any_reduced = false;
+
         for old_line in &previous.items {
             let Some(line_id) = &old_line.line_id else {
                 continue;
@@ -316,12 +358,14 @@ impl Ledger {
 
             let new_line = self.order.line(line_id);
             let new_qty = new_line.map_or(Decimal::ZERO, |line| line.qty);
-            let is_reduced = new_qty < old_line.qty;
-            let is_cheaper = new_line.is_some_and(|line| line.total < old_line.total);
-
-            if is_reduced || is_cheaper {
+            if new_qty < old_line.qty {
                 self.lowered_lines.insert(line_id.clone());
+                is_any_reduced = true;
             }
+        }
+
+        if self.order.gross() < previous.gross() && !is_any_reduced {
+            self.lowered_lines.insert(DISCOUNT.to_owned());
         }
     }
 

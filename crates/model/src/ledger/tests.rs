@@ -4,12 +4,12 @@ use super::*;
 use crate::body::Body;
 use crate::json;
 
-fn parse<T: Body>(text: &str) -> T {
+pub(crate) fn parse<T: Body>(text: &str) -> T {
     T::parse(&json::parse(text.as_bytes()).expect("JSON")).expect("a valid body")
 }
 
 /// An order of mugs at 10 and books at 20.
-fn order(mugs: i64, books: i64) -> Order {
+pub(crate) fn order(mugs: i64, books: i64) -> Order {
     let lines = [("mug", mugs, 10), ("book", books, 20)]
         .into_iter()
         .filter(|(_, qty, _)| *qty > 0);
@@ -28,9 +28,27 @@ fn order(mugs: i64, books: i64) -> Order {
     ))
 }
 
+/// The order of 8 mugs and a book, with a discount as a line of its own.
+fn with_discount(amount: Decimal) -> Order {
+    let mut order = order(8, 1);
+    let line = format!(r#"{{"lineId":"fee","kind":"discount","qty":1,"total":"-{amount}"}}"#);
+    order.items.push(parse(&line));
+    order.totals.as_mut().unwrap().gross = Some(Decimal::ONE_HUNDRED - amount);
+    order
+}
+
+/// The order of 8 mugs and a book, with another price for each mug.
+fn with_mugs_at(price: Decimal) -> Order {
+    let mut order = order(8, 1);
+    let mugs = price * Decimal::from(8);
+    order.items[0].total = Some(mugs);
+    order.totals.as_mut().unwrap().gross = Some(mugs + Decimal::from(20));
+    order
+}
+
 /// Plays steps such as `pay 100, refund 10 mug 1` on an exported order of 8 mugs and a book, which
 /// costs 100. A refund's id is its amount.
-fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
+pub(crate) fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
     let money = |amount: &str, rest: &str| {
         format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}"{rest}}}"#)
     };
@@ -51,6 +69,14 @@ fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
         ["refund", amount, id, qty] => {
             LedgerEvent::Refunded(amount.to_owned(), parse(&money(amount, &items(id, qty))))
         }
+        ["refund", amount, "for", qty, "mugs"] => {
+            let line = format!(r#","items":[{{"lineId":"mug","qty":{qty},"amount":"{amount}"}}]"#);
+            LedgerEvent::Refunded(amount.to_owned(), parse(&money(amount, &line)))
+        }
+        ["discount", amount] => {
+            LedgerEvent::Amended(Box::new(with_discount(amount.parse().unwrap())))
+        }
+        ["price", price] => LedgerEvent::Amended(Box::new(with_mugs_at(price.parse().unwrap()))),
         ["delete", id] => LedgerEvent::RefundDeleted(id.to_owned()),
         ["edit", mugs, books] => LedgerEvent::Amended(Box::new(order(
             mugs.parse().unwrap(),
@@ -113,7 +139,13 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
             "pay 100, edit 7 1, refund 7, refund 10 mug 1",
             [10, 7, 83, 0, 7],
         ),
+        ("pay 100, discount 5, refund 5", [5, 0, 95, 0, 8]),
+        ("pay 100, discount 5, refund 10 mug 1", [0, 10, 85, 5, 7]),
+        ("pay 100, price 9, refund 9 mug 1", [0, 9, 83, 8, 7]),
+        ("pay 100, price 9, refund 8 for 8 mugs", [8, 0, 92, 0, 8]),
         ("cancel, pay 100", [0, 0, 0, 100, 8]),
+        ("cancel, pay 130", [0, 0, 0, 130, 8]),
+        ("cancel, pay 130, reopen, edit 9 1", [0, 0, 110, 20, 9]),
         (
             "pay 100, refund 10 mug 1, edit 9 1, edit 8 1",
             [0, 10, 90, 0, 7],
@@ -151,6 +183,10 @@ fn limits_follow_the_balance() {
             LedgerRejection::Overpayment(90.into()),
         ),
         (
+            "cancel, pay 100, pay 100",
+            LedgerRejection::Overpayment(0.into()),
+        ),
+        (
             "pay 100, edit 5 1, refund 30, edit 7 1, pay 21",
             LedgerRejection::Overpayment(20.into()),
         ),
@@ -169,6 +205,11 @@ fn one_function_says_whether_an_order_may_ship() {
         ("pay 30, edit 9 1", None, false),
         ("pay 100, edit 9 1", Some(Stop::Underpaid), false),
         ("pay 100, edit 9 1, pay 10", None, false),
+        (
+            "cancel, pay 130, reopen, edit 12 1",
+            Some(Stop::Underpaid),
+            false,
+        ),
         ("pay 100, edit 3 1, refund 50", None, false),
         ("pay 100, refund 100", Some(Stop::Refunded), true),
         ("pay 100, ship 1, refund 100", Some(Stop::Refunded), false),
@@ -287,131 +328,6 @@ fn an_abandoned_order_stays_abandoned() {
             Err(LedgerRejection::WrongState(OrderState::Abandoned))
         );
     }
-}
-
-/// A sale that has the book on its delivery, these mugs, and nothing invoiced of its net sale.
-fn sale(ledger: &Ledger, [shipped, returned, open, net_sale]: [i64; 4]) -> ErpSale<'_> {
-    let book = ErpGoods {
-        open: Some(Decimal::ONE),
-        ..ErpGoods::default()
-    };
-    let mugs = ErpGoods {
-        shipped: shipped.into(),
-        returned: returned.into(),
-        open: Some(open.into()),
-        ..book
-    };
-    let total = net_sale.into();
-    ErpSale {
-        dispatch: Dispatch::Open,
-        lines: ledger.order.items.iter().zip([mugs, book]).collect(),
-        books: Some(Books {
-            total,
-            to_invoice: total,
-            reversed: Decimal::ZERO,
-            documents: Vec::new(),
-        }),
-        ..ErpSale::default()
-    }
-}
-
-fn gaps(comparison: &Comparison) -> String {
-    let gaps = comparison
-        .differences
-        .iter()
-        .map(|difference| format!("{} {}", difference.kind, difference.gap()));
-    gaps.collect::<Vec<_>>().join(", ")
-}
-
-#[test]
-fn the_comparison_reports_what_the_ledger_does_not_explain() {
-    // Mugs that are shipped, returned and open in the ERP, and its net sale.
-    for (steps, erp, expected) in [
-        ("pay 100", [0, 0, 8, 100], ""),
-        ("pay 100", [0, 0, 8, 95], "net_sale -5"),
-        ("pay 100", [0, 0, 7, 90], "shortfall -1, net_sale -10"),
-        ("pay 100, ship 8", [9, 0, 0, 100], "excess 1"),
-        ("pay 100, ship 8", [9, 1, 0, 100], ""),
-        ("pay 100, ship 8, refund 10 mug 1", [8, 0, 0, 90], ""),
-        ("pay 100, refund 10 mug 1", [0, 0, 8, 90], "excess 1"),
-        ("pay 100, refund 10", [0, 0, 7, 90], "shortfall -1"),
-        (
-            "pay 100, ship 8, return 1",
-            [8, 1, 0, 100],
-            "unsettled_return 0",
-        ),
-        ("pay 100, ship 8, return 1, refund 10", [8, 1, 0, 90], ""),
-        ("edit 7 1, ship 7, edit 8 1", [8, 1, 0, 100], "shortfall -1"),
-        ("edit 7 1, ship 7, edit 8 1, refund 10", [8, 1, 0, 90], ""),
-        ("pay 100, hold", [0, 0, 8, 100], "not_stopped 0"),
-        (
-            "pay 100, cancel",
-            [0, 0, 8, 100],
-            "active_sale 0, net_sale 100",
-        ),
-    ] {
-        let ledger = play(steps).unwrap();
-        assert_eq!(
-            gaps(&ledger.compare(&sale(&ledger, erp))),
-            expected,
-            "{steps}: {erp:?}"
-        );
-    }
-}
-
-#[test]
-fn rounding_and_a_missing_invoice_are_no_difference_but_a_lasting_reversal_is() {
-    let ledger = play("pay 100").unwrap();
-    for (invoiced, reversed, is_finished, expected) in [
-        ("100.01", 0, true, ""),
-        ("100.1", 0, true, "net_sale 0.1"),
-        ("100", 30, false, ""),
-        ("100", 30, true, "net_sale -30"),
-    ] {
-        let books = Some(parse(&format!(
-            r#"{{"total":100,"toInvoice":{reversed},"reversed":{reversed},"documents":[
-            {{"kind":"invoice","posted":true,"total":{invoiced}}},
-            {{"kind":"credit_note","posted":false,"total":{reversed}}}]}}"#
-        )));
-        assert_eq!(
-            gaps(&ledger.compare(&ErpSale {
-                is_finished,
-                books,
-                ..ErpSale::default()
-            })),
-            expected
-        );
-    }
-}
-
-#[test]
-fn the_invoice_that_is_to_follow_a_credit_note_is_rounded_too() {
-    let ledger = play("pay 100").unwrap();
-    for (to_invoice, expected) in [("130.03", ""), ("130.05", "net_sale 0.05")] {
-        let books = Some(parse(&format!(
-            r#"{{"total":100,"toInvoice":{to_invoice},"reversed":0,"documents":[
-            {{"kind":"credit_note","posted":false,"total":30}}]}}"#
-        )));
-        assert_eq!(
-            gaps(&ledger.compare(&ErpSale {
-                books,
-                ..ErpSale::default()
-            })),
-            expected
-        );
-    }
-}
-
-#[test]
-fn deleting_a_cancelled_sale_does_not_hide_its_invoice() {
-    let ledger = play("cancel").unwrap();
-    assert_eq!(gaps(&ledger.compare_without_sale(None)), "");
-    let books = parse(
-        r#"{"total":100,"toInvoice":0,"reversed":0,"documents":[{"kind":"invoice","posted":true,"total":100}]}"#,
-    );
-    let first = ledger.compare_without_sale(Some(&books));
-    assert_eq!(gaps(&first), "missing_sale 0");
-    assert_eq!(ledger.compare_without_sale(first.books.as_ref()), first);
 }
 
 #[test]

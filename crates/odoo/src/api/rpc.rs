@@ -9,8 +9,8 @@ use connector::http::{Request, nothing_changed};
 use model::json::Json;
 use serde_json::{Value, json};
 
+use super::version::{Dialect, Version};
 use super::{AMBIGUOUS_RESPONSE, Api, Dated, Reply};
-use crate::version::{Dialect, Version};
 
 const VERSION_PATH: [&str; 3] = ["web", "webclient", "version_info"];
 

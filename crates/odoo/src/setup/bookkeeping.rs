@@ -2,115 +2,103 @@
 
 use connector::Failure;
 use connector::erp::bookkeeping::InvoiceWhen;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::Session;
-use crate::api::records;
-use crate::lookup::ids;
+use crate::api::{Api, records};
+use crate::master_data::fiscal_position;
+use crate::record::{PRODUCT, ids};
+use crate::rights;
+use crate::session::Session;
 
-impl Session<'_> {
-    /// What would stop every invoice or payout.
-    pub(super) async fn bookkeeping_problems(&self) -> Result<Vec<String>, Failure> {
-        let bookkeeping = self.options.bookkeeping;
-        let mut problems = Vec::new();
-        if !bookkeeping.is_off()
-            && self.has_group("account.group_account_invoice").await? == Some(false)
-        {
-            return Ok(vec![
-                "the API user may not post; add the group account.group_account_invoice to it"
-                    .to_owned(),
-            ]);
-        }
+const JOURNAL: &str = "account.journal";
+
+/// What would stop every invoice or payout.
+pub(super) async fn problems(session: &Session<'_>) -> Result<Vec<String>, Failure> {
+    let api = &session.api;
+    let bookkeeping = session.options.bookkeeping;
+    if bookkeeping.is_off() {
+        return Ok(Vec::new());
+    }
+
+    if rights::has_group(session, "account.group_account_invoice").await? == Some(false) {
+        let text = "the API user may not post; add the group account.group_account_invoice to it";
+        return Ok(vec![text.to_owned()]);
+    }
+
+    let mut problems = Vec::new();
+    if bookkeeping.invoice.is_some() {
         let for_sales = json!([["type", "=", "sale"]]);
-        if bookkeeping.invoice.is_some()
-            && self
-                .api
-                .search("account.journal", for_sales, &["id"])
-                .await?
-                .is_empty()
-        {
-            problems.push(
-                "invoices need an active sales journal; create one, or install a chart of accounts"
-                    .to_owned(),
-            );
+        if api.search(JOURNAL, for_sales, &["id"]).await?.is_empty() {
+            let text =
+                "invoices need an active sales journal; create one, or install a chart of accounts";
+            problems.push(text.to_owned());
         }
-        if bookkeeping.pay_out_refunds {
-            let journals: Vec<u32> = self
-                .options
-                .sales
-                .journals
-                .iter()
-                .map(|journal| journal.1)
-                .collect();
-            let only_inbound = json!([
-                ["id", "in", journals],
-                ["outbound_payment_method_line_ids", "=", false]
-            ]);
-            for id in ids(&self
-                .api
-                .search("account.journal", only_inbound, &["id"])
-                .await?)
-            {
-                problems
-                    .push(format!("the journal {id} cannot pay refunds out; give it a method for outgoing payments"));
-            }
-        }
-        Ok(problems)
     }
 
-    /// What would delay or stop some invoices, or misdate bookings.
-    pub(super) async fn bookkeeping_advice(&self) -> Result<Vec<String>, Failure> {
-        let sales = &self.options.sales;
-        let invoice = self.options.bookkeeping.invoice;
-        let mut advice = self.fiscal_position_advice().await?;
-        if sales.time_zone.is_none() && (invoice.is_some() || !sales.journals.is_empty()) {
-            advice.push(
-                "set the shop's --time-zone; without it, bookings get the date in UTC".to_owned(),
-            );
-        }
-        if invoice == Some(InvoiceWhen::Paid)
-            && let Some(codes) = self
-                .invoiced_on_delivery(json!(["type", "=", "consu"]))
-                .await?
-        {
-            advice.push(format!(
-                "invoicing on payment needs the invoicing policy 'Ordered quantities'; orders with other products, \
-                 such as {codes}, are invoiced when they have shipped"
-            ));
-        }
-        if invoice.is_some()
-            && let Some(codes) = self
-                .invoiced_on_delivery(json!(["type", "=", "service"]))
-                .await?
-        {
-            advice.push(format!(
-                "services such as {codes} hold an invoice back until staff enter their delivered quantity; set their \
-                 invoicing policy to 'Ordered quantities'"
-            ));
-        }
-        Ok(advice)
-    }
-
-    /// The codes of a few such products with the policy *Delivered quantities*, if there are any.
-    async fn invoiced_on_delivery(&self, condition: Value) -> Result<Option<String>, Failure> {
-        const PRODUCT: &str = "product.product";
-        let domain = json!([
-            condition,
-            ["invoice_policy", "=", "delivery"],
-            ["sale_ok", "=", true],
-            ["default_code", "!=", false]
+    if bookkeeping.pay_out_refunds {
+        let chosen = &session.options.sales.journals;
+        let chosen: Vec<u32> = chosen.iter().map(|journal| journal.1).collect();
+        let only_inbound = json!([
+            ["id", "in", chosen],
+            ["outbound_payment_method_line_ids", "=", false]
         ]);
-        let query = json!({"domain": domain, "fields": ["default_code"], "limit": 3});
-        let rows = records(
-            self.api
-                .call_read_only(PRODUCT, "search_read", &query)
-                .await?,
-            PRODUCT,
-        )?;
-        let codes: Vec<&str> = rows
-            .iter()
-            .filter_map(|row| row.text("default_code"))
-            .collect();
-        Ok((!codes.is_empty()).then(|| codes.join(", ")))
+        for id in ids(&api.search(JOURNAL, only_inbound, &["id"]).await?) {
+            problems.push(format!(
+                "the journal {id} cannot pay refunds out; give it a method for outgoing payments"
+            ));
+        }
     }
+    Ok(problems)
+}
+
+/// What would delay or stop some invoices, or misdate bookings.
+pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure> {
+    let sales = &session.options.sales;
+    let invoice = session.options.bookkeeping.invoice;
+    let mut advice = fiscal_position::advice(session).await?;
+
+    let makes_bookings = invoice.is_some() || !sales.journals.is_empty();
+    if makes_bookings && sales.time_zone.is_none() {
+        let text = "set the shop's --time-zone; without it, bookings get the date in UTC";
+        advice.push(text.to_owned());
+    }
+
+    if invoice == Some(InvoiceWhen::Paid)
+        && let Some(codes) = invoiced_on_delivery(&session.api, "consu").await?
+    {
+        advice.push(format!(
+            "invoicing on payment needs the invoicing policy 'Ordered quantities'; orders with \
+             other products, such as {codes}, are invoiced when they have shipped"
+        ));
+    }
+
+    if invoice.is_some()
+        && let Some(codes) = invoiced_on_delivery(&session.api, "service").await?
+    {
+        advice.push(format!(
+            "services such as {codes} hold an invoice back until staff enter their delivered \
+             quantity; set their invoicing policy to 'Ordered quantities'"
+        ));
+    }
+    Ok(advice)
+}
+
+/// The codes of a few products of this type that have the policy *Delivered quantities*, if there are
+/// any.
+async fn invoiced_on_delivery(api: &Api, product_type: &str) -> Result<Option<String>, Failure> {
+    let domain = json!([
+        ["type", "=", product_type],
+        ["invoice_policy", "=", "delivery"],
+        ["sale_ok", "=", true],
+        ["default_code", "!=", false]
+    ]);
+    let query = json!({"domain": domain, "fields": ["default_code"], "limit": 3});
+    let reply = api.call_read_only(PRODUCT, "search_read", &query).await?;
+
+    let products = records(reply, PRODUCT)?;
+    let codes: Vec<&str> = products
+        .iter()
+        .filter_map(|product| product.text("default_code"))
+        .collect();
+    Ok((!codes.is_empty()).then(|| codes.join(", ")))
 }

@@ -154,7 +154,7 @@ impl InboxPlanner<'_> {
     /// There is one exception. A payment of 25 did not fit an order of 20, and the shop's edit then
     /// raises the order to 25. If the issue is still open at that point, the payment is sent.
     fn is_payment_left_to_operator(&self, ours: &OurOrder) -> bool {
-        if self.has_issue(IssueCode::PaymentNotSent) {
+        if ours.is_payment_booked_by_hand() || self.has_issue(IssueCode::PaymentNotSent) {
             return true;
         }
 

@@ -53,7 +53,7 @@ impl<'a> InboxPlanner<'a> {
             self.follow_refunds_of_deleted_order(ours, &mut pending);
         } else {
             for id in self.refunds_no_longer_listed(ours) {
-                self.withdraw_deleted_refund(id);
+                self.withdraw_deleted_refund(ours, id);
             }
         }
 
@@ -105,7 +105,7 @@ impl<'a> InboxPlanner<'a> {
         }
 
         let subject = self.refund_subject(id);
-        if self.is_refund_left_to_operator(&subject) {
+        if ours.is_refund_booked_by_hand(&subject) || self.is_refund_left_to_operator(&subject) {
             self.keep_issues_where(|issue, _| issue.subject == subject);
             return;
         }
@@ -271,9 +271,14 @@ impl<'a> InboxPlanner<'a> {
 
     /// Withdraws a recorded refund that the shop's order no longer lists, once the shop's API has
     /// confirmed that it is deleted. Raises an issue if that is not possible.
-    fn withdraw_deleted_refund(&mut self, id: &str) {
+    fn withdraw_deleted_refund(&mut self, ours: &OurOrder, id: &str) {
         let shop = &self.facts.shop;
         let deleted = Issue::refund_deleted(&shop.channel, &self.facts.event.external_order_id, id);
+
+        if ours.is_refund_booked_by_hand(&deleted.subject) {
+            self.keep_issues_where(|issue, _| issue.is(&deleted));
+            return;
+        }
 
         if !shop.has_api || self.is_refund_left_to_operator(&deleted.subject) {
             self.raise(deleted);

@@ -69,6 +69,7 @@ fn in_sync() -> InboxFacts {
         corrected_at: None,
         has_corrected_address: false,
         has_only_old_refunds: false,
+        manual_bookings: Vec::new(),
     };
     let key_retention = Duration::from_hours(1_000);
     InboxFacts {

@@ -1,7 +1,8 @@
 //! A clerk who does what an issue advises, in the shop or in Odoo. Only work that the service cannot
 //! see is followed by closing the issue; the others must end by themselves.
 
-use model::ledger::{Comparison, Difference, DifferenceKind, Ledger, Stop};
+use model::comparison::{Comparison, Difference, DifferenceKind};
+use model::ledger::{Ledger, Stop};
 use order_service::db::Db;
 use order_service::id::OrderId;
 use order_service::order::differences::{self, Advice};
@@ -11,9 +12,10 @@ use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use super::generator::{ErpEdit, Event, Webhook};
+use super::money::{Booking, Movement};
 use super::play::Play;
 use super::sale::Sale;
-use super::shop::{NAMES, PRICES, Shop, Status};
+use super::shop::{NAMES, Shop, Status};
 use support::relay::relay_config;
 use support::world::TENANT;
 
@@ -44,8 +46,8 @@ pub async fn follow_advice(play: &mut Play<'_>) -> bool {
     };
     let [code, issue_id] = ["code", "issue_id"].map(|column| issue[column].as_str().expect("text"));
     let (ledger, comparison) = order_page(play);
-    if let Some((advice, difference)) =
-        comparison.and_then(|comparison| advised(code, &comparison, &ledger))
+    if let Some(comparison) = &comparison
+        && let Some((advice, difference)) = advised(code, comparison, &ledger)
     {
         play.followed
             .push(format!("{advice:?} {}", difference.gap()));
@@ -53,11 +55,11 @@ pub async fn follow_advice(play: &mut Play<'_>) -> bool {
         if !(tries_shop
             && play
                 .in_shop(Webhook::Once, |shop, tick| {
-                    mend_shop(shop, tick, advice, &difference)
+                    mend_shop(shop, tick, advice, &difference);
                 })
                 .await)
         {
-            mend_odoo(play, advice, &difference);
+            mend_odoo(play, advice, &difference, comparison);
         }
     } else {
         play.followed.push(code.to_owned());
@@ -88,6 +90,7 @@ fn advised(code: &str, comparison: &Comparison, ledger: &Ledger) -> Option<(Advi
         "short_delivery" => &[DifferenceKind::Shortfall],
         "excess_delivery" => &[DifferenceKind::Excess],
         "net_sale_differs" => &[DifferenceKind::NetSale],
+        "payment_differs" => &[DifferenceKind::NetPaid],
         _ => return None,
     };
     let difference = comparison
@@ -113,17 +116,15 @@ async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger
                 .in_shop(Webhook::Once, |shop, tick| shop.refund(amount, None, tick))
                 .await
             {
-                play.shop.cash -= amount;
-                post(play, "/v1/refunds", &money(play, amount)).await;
+                record_transfer(play, -amount).await;
             }
         }
         "payment_due" => {
             let amount = whole(ledger.payment_due().unwrap_or_default());
-            play.shop.cash += amount;
-            let mut payment = money(play, amount);
-            payment["method"] = json!("bacs");
-            post(play, "/v1/payments", &payment).await;
+            record_transfer(play, amount).await;
         }
+        "invoicing_incomplete" => play.in_odoo(|sale| sale.play(Event::Invoice)),
+        "payout_stopped" => clear_payout(play),
         "goods_stopped" if ledger.stop() == Some(Stop::OnHold) => {
             play.in_shop(Webhook::Once, |shop, _| shop.reopen()).await;
         }
@@ -150,14 +151,61 @@ async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger
                     sale.take_back(line, line.kept);
                 }
                 sale.play(Event::CancelInErp);
-            })
+            });
         }
         _ => {}
     }
 }
 
-fn money(play: &Play<'_>, amount: i64) -> Value {
-    json!({"orderId": play.order_id(), "amount": amount.to_string(), "currency": "EUR"})
+/// Collects euros by bank transfer, or returns an `amount` below zero, and records that at the desk.
+async fn record_transfer(play: &mut Play<'_>, amount: i64) {
+    let name = format!("transfer {}", play.followed.len());
+    let mut body =
+        json!({"orderId": play.order_id(), "amount": amount.abs().to_string(), "currency": "EUR"});
+
+    if amount > 0 {
+        body["method"] = json!("bacs");
+        body["reference"] = json!(format!("{}-{name}", play.seed));
+        post(play, "/v1/payments", &body).await;
+    } else {
+        post(play, "/v1/refunds", &body).await;
+    }
+
+    play.shop.cash += amount;
+    play.transfers.push(Movement {
+        name,
+        amount: 100 * amount,
+    });
+}
+
+fn assign_or_cancel(play: &mut Play<'_>, number: &str) {
+    let movements = play.movements();
+    play.in_accounts(|sale, staff| sale.assign_or_cancel(staff, &movements, number));
+}
+
+/// Deals with the booking that stops a payout, or else books the payout by hand.
+fn clear_payout(play: &mut Play<'_>) {
+    let issue = "issues WHERE state = 'open' AND code = 'payout_stopped' AND";
+    let text = play.rows("params", issue)[0]["params"].to_string();
+
+    let bookings: Vec<Booking> = play.sale().iter().flat_map(Sale::bookings).collect();
+    if let Some(booking) = bookings.iter().find(|one| text.contains(&one.number)) {
+        assign_or_cancel(play, &booking.number);
+    } else if let Some(payout) = payout_asked_for(&text) {
+        play.in_accounts(|sale, staff| sale.pay_out_by_hand(staff, &payout));
+    }
+}
+
+/// Reads "Book an outgoing payment of 10.00 EUR … with the memo 'S00042 refund 7'."
+fn payout_asked_for(text: &str) -> Option<Movement> {
+    let (_, rest) = text.split_once("outgoing payment of ")?;
+    let (amount, rest) = rest.split_once(' ')?;
+    let (_sale_number, name) = rest.split('\'').nth(1)?.split_once(' ')?;
+
+    Some(Movement {
+        name: name.to_owned(),
+        amount: -100 * whole(amount.parse().ok()?),
+    })
 }
 
 /// A rejection leaves the issue open, which the oracle reports.
@@ -189,16 +237,23 @@ fn mend_shop(shop: &mut Shop, tick: i64, advice: Advice, difference: &Difference
             shop.reopen();
             shop.pay(tick);
         }
-        (Advice::ShipOrRefund, Some(product)) => shop.refund(PRICES[product], Some(product), tick),
+        (Advice::ShipOrRefund, Some(product)) => {
+            shop.refund(shop.prices[product], Some(product), tick);
+        }
         (Advice::ShipOrRemove | Advice::TakeBackOrAdd, Some(product)) => shop.edit(product, gap),
         (Advice::RefundOrCancelCredit | Advice::InvoiceAgainOrRefund, _) => {
-            shop.refund(-gap, None, tick)
+            shop.refund(-gap, None, tick);
         }
         _ => {}
     }
 }
 
-fn mend_odoo(play: &mut Play<'_>, advice: Advice, difference: &Difference) {
+fn mend_odoo(
+    play: &mut Play<'_>,
+    advice: Advice,
+    difference: &Difference,
+    comparison: &Comparison,
+) {
     let name = difference.name.as_deref().unwrap_or_default();
     let cents = whole(difference.gap() * Decimal::ONE_HUNDRED);
     match advice {
@@ -206,10 +261,10 @@ fn mend_odoo(play: &mut Play<'_>, advice: Advice, difference: &Difference) {
             play.in_odoo(|sale| sale.play(Event::EditInErp(ErpEdit::DropDelivery)));
         }
         Advice::ReleaseDelivery => {
-            play.in_odoo(|sale| sale.play(Event::EditInErp(ErpEdit::Confirm)))
+            play.in_odoo(|sale| sale.play(Event::EditInErp(ErpEdit::Confirm)));
         }
         Advice::ShipOrRefund | Advice::ShipOrRemove => {
-            ship_more(play, name, -whole(difference.gap()))
+            ship_more(play, name, -whole(difference.gap()));
         }
         Advice::TakeBackOrAdd => {
             let due = whole(difference.shop.unwrap_or_default());
@@ -223,9 +278,11 @@ fn mend_odoo(play: &mut Play<'_>, advice: Advice, difference: &Difference) {
         | Advice::InvoiceAgainOrRefund
         | Advice::RefundOrCancelCredit => play.in_odoo(|sale| sale.book(-cents)),
         Advice::UndoChange => play.in_odoo(|sale| sale.undo_edit(cents)),
-        Advice::RestorePayment | Advice::CancelOrMatchPayout | Advice::MovePayment => {
-            unreachable!("staff leave payments alone")
+        Advice::BookMissingMoney | Advice::RecordPayment | Advice::RemoveSurplusMoney => {
+            play.in_accounts(|sale, staff| sale.correct_net_paid(staff, -cents));
         }
+        Advice::AssignBooking => assign_or_cancel(play, &comparison.unassigned[0].number),
+        Advice::MovePayment => unreachable!("a sequence has one customer"),
     }
 }
 

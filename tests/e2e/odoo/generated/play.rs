@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::Site;
 use super::generator::{ErpEdit, Event, Method, PRODUCTS, Product, Sequence, Step, Webhook};
+use super::money::{Movement, StaffMemory};
 use super::oracle::Violation;
 use super::sale::{self, Sale};
-use super::shop::{PRICES, SHIPPING, Shop, Status};
+use super::shop::{SHIPPING, Shop, Status};
 use crate::odoo::shop::{Article, add_refund, new_order, recalculate};
 use support::woocommerce::CHANNEL;
 
@@ -19,6 +20,9 @@ pub struct Play<'a> {
     pub seed: u64,
     pub sequence: Sequence,
     pub shop: Shop,
+    /// Money that has moved by bank transfer, apart from the shop's payment and refunds.
+    pub transfers: Vec<Movement>,
+    pub staff: StaffMemory,
     pub has_failed: bool,
     /// What the clerk has worked on.
     pub followed: Vec<String>,
@@ -41,6 +45,8 @@ impl<'a> Play<'a> {
             sequence,
             delivered: shop.clone(),
             shop,
+            transfers: Vec::new(),
+            staff: StaffMemory::default(),
             has_failed: false,
             followed: Vec::new(),
             played: 0,
@@ -92,14 +98,12 @@ impl<'a> Play<'a> {
         let Step { event, webhook, .. } = self.sequence.steps[self.played];
         self.played += 1;
         // No snapshot has the amount paid, so nobody can demand it after an unseen change of it.
-        if self.shop.paid_at != self.delivered.paid_at
-            && matches!(event, Event::Edit(..) | Event::DeleteRefund)
-        {
+        if self.shop.paid_at != self.delivered.paid_at && event.changes_amount_to_pay() {
             self.poll_shop().await;
         }
         self.in_shop(webhook, |shop, tick| shop.play(event, tick))
             .await;
-        self.in_odoo(|sale| sale.play(event));
+        self.play_in_odoo(event);
         if matches!(event, Event::CancelAtDesk) {
             let path = format!("/v1/orders/{}/cancel", self.order_id());
             self.site
@@ -108,6 +112,42 @@ impl<'a> Play<'a> {
                 .post(&path, &format!("{}-{}", self.seed, self.played), &json!({}))
                 .await;
         }
+    }
+
+    fn play_in_odoo(&mut self, event: Event) {
+        let movements = self.movements();
+
+        match event {
+            Event::BookMoney(direction, link, accuracy) => self.in_accounts(|sale, staff| {
+                sale.book_money(staff, &movements, (direction, link, accuracy));
+            }),
+            Event::EnterPaymentAgain(link) => {
+                self.in_accounts(|sale, staff| sale.enter_payment_again(staff, link));
+            }
+            Event::RestoreBackup(_) => {
+                let seed = self.seed;
+                println!("seed {seed} skips {event:?}, because other sequences share its Odoo");
+            }
+            _ => self.in_odoo(|sale| sale.play(event)),
+        }
+    }
+
+    /// The money that the shop has received and paid out, as its bank statements show it.
+    pub fn movements(&self) -> Vec<Movement> {
+        let mut movements = vec![Movement {
+            name: self.number().to_string(),
+            amount: 100 * self.shop.paid,
+        }];
+        for refund in &self.shop.refunds {
+            movements.push(Movement {
+                name: format!("refund {}", refund.tick),
+                amount: -100 * refund.paid_out,
+            });
+        }
+        movements.extend_from_slice(&self.transfers);
+
+        movements.retain(|movement| movement.amount != 0);
+        movements
     }
 
     /// Lets the shop's last state arrive. Only the daily pass finds a deleted credit note.
@@ -180,7 +220,16 @@ impl<'a> Play<'a> {
 
     /// Lets staff work on the sale, if there is one. An error of Odoo fails only this sequence.
     pub fn in_odoo(&mut self, work: impl FnOnce(&Sale<'a>)) {
-        if catch_unwind(AssertUnwindSafe(|| self.sale().as_ref().map(work))).is_err() {
+        self.in_accounts(|sale, _| work(sale));
+    }
+
+    /// Like [`Play::in_odoo`], for work on the sale's money.
+    pub fn in_accounts(&mut self, work: impl FnOnce(&Sale<'a>, &mut StaffMemory)) {
+        let Some(sale) = self.sale() else {
+            return;
+        };
+
+        if catch_unwind(AssertUnwindSafe(|| work(&sale, &mut self.staff))).is_err() {
             self.judge("in Odoo", |_| Err(Violation::StaffCannotWork));
         }
     }
@@ -227,7 +276,7 @@ impl<'a> Play<'a> {
         let article = |product: Product| Article {
             line_id: [1, 2][product],
             sku: skus[product],
-            cents: 100 * PRICES[product],
+            cents: 100 * shop.prices[product],
             rate: [19, 7][product],
         };
         let mut order = new_order(self.number());
@@ -244,7 +293,17 @@ impl<'a> Play<'a> {
             rate: 19,
         }
         .line(1);
+        if shop.discount > 0 {
+            let negative_fee = Article {
+                line_id: 4,
+                sku: "Discount",
+                cents: -100 * shop.discount,
+                rate: 19,
+            };
+            order["fee_lines"] = json!([negative_fee.line(1)]);
+        }
         recalculate(&mut order);
+        order["billing"]["email"] = json!(format!("buyer{}@example.com", self.number()));
         order["status"] = json!(match shop.status {
             Status::Processing => "processing",
             Status::OnHold => "on-hold",
@@ -263,7 +322,10 @@ impl<'a> Play<'a> {
         order["date_paid_gmt"] = shop.paid_at.map(time).into();
         order["date_completed_gmt"] = shop.was_completed.then(|| time(shop.modified_at)).into();
         let refunds = shop.refunds.iter().map(|refund| {
-            let goods = Vec::from_iter(refund.piece.map(|product| (article(product), 1)));
+            // The price may have changed since the refund.
+            let cents = 100 * refund.amount;
+            let piece = refund.piece.map(article);
+            let goods = Vec::from_iter(piece.map(|piece| (Article { cents, ..piece }, 1)));
             add_refund(
                 &mut order,
                 refund.tick,
@@ -339,9 +401,10 @@ impl<'a> Play<'a> {
             .collect();
         let sale = self.sale().map(|sale| sale.to_string()).unwrap_or_default();
         format!(
-            "{}  clerk: {:?}\n  {:?}\n{sale}  {}",
+            "{}  clerk: {:?}\n  {:?}\n  {:?}\n{sale}  {}",
             self.sequence,
             self.followed,
+            self.staff,
             self.shop,
             rows.join("\n  ")
         )

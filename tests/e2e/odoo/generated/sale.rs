@@ -43,13 +43,13 @@ pub fn street(shop: &Shop) -> String {
 #[derive(Debug, Deserialize)]
 pub struct Head {
     id: i64,
-    name: String,
+    pub name: String,
     pub state: String,
     partner_invoice_id: i64,
+    /// The customer on whose account invoices and payments are booked.
+    pub customer_id: i64,
     /// Those of the open deliveries.
     pub streets: Vec<String>,
-    /// The booked payments.
-    pub payments: Vec<i64>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -77,7 +77,7 @@ impl Line {
     }
 }
 
-fn euros(cents: i64) -> f64 {
+pub fn euros(cents: i64) -> f64 {
     f64::from(i32::try_from(cents).expect("it is small")) / 100.0
 }
 
@@ -98,13 +98,13 @@ struct Move {
 }
 
 pub struct Sale<'a> {
-    tenant: &'a Tenant<'a>,
+    pub tenant: &'a Tenant<'a>,
     pub head: Head,
     pub lines: Vec<Line>,
     documents: Vec<Document>,
 }
 
-fn select<T: DeserializeOwned>(tenant: &Tenant<'_>, query: &str) -> Vec<T> {
+pub fn select<T: DeserializeOwned>(tenant: &Tenant<'_>, query: &str) -> Vec<T> {
     serde_json::from_value(tenant.odoo.database.rows(query).into())
         .expect("the columns are the fields")
 }
@@ -123,8 +123,7 @@ impl<'a> Sale<'a> {
             "SELECT id, name, state, partner_invoice_id,
                array(SELECT street FROM stock_picking JOIN res_partner partner ON partner.id = partner_id
                      WHERE sale_id = sale.id AND {IS_OPEN} AND {LEAVES}) AS streets,
-               array(SELECT (100 * amount)::int FROM account_payment
-                     WHERE memo LIKE sale.name || ' %' AND state <> 'draft') AS payments
+               (SELECT commercial_partner_id FROM res_partner WHERE id = partner_invoice_id) AS customer_id
              FROM sale_order sale WHERE origin = '{reference}'"
         );
         let mut heads: Vec<Head> = select(tenant, &heads);
@@ -168,6 +167,28 @@ impl<'a> Sale<'a> {
         self.documents.iter().map(|document| document.total).sum()
     }
 
+    pub fn customer_has_goods(&self) -> bool {
+        self.lines.iter().any(|line| line.kept > 0)
+    }
+
+    /// Whether goods have left, and no more are going to.
+    pub fn is_delivered(&self) -> bool {
+        let has_shipped = self.lines.iter().any(|line| line.kept + line.returned > 0);
+        let has_open_goods = self.lines.iter().any(|line| line.open > 0);
+        self.is_confirmed() && has_shipped && !has_open_goods
+    }
+
+    pub fn has_posted_invoice(&self) -> bool {
+        let mut documents = self.documents.iter();
+        documents.any(|document| document.total > 0 && !document.is_draft)
+    }
+
+    /// Whether Odoo offers to invoice an amount, or has a draft.
+    pub fn has_unfinished_invoicing(&self) -> bool {
+        let offered = self.lines.iter().map(|line| line.price * line.to_invoice);
+        offered.sum::<i64>() != 0 || self.documents.iter().any(|document| document.is_draft)
+    }
+
     pub fn is_cancelled(&self) -> bool {
         self.head.state == "cancel"
     }
@@ -176,7 +197,7 @@ impl<'a> Sale<'a> {
         self.head.state == "sale"
     }
 
-    fn call(&self, method: &str, ids: &[i64], mut arguments: Value) -> Value {
+    pub fn call(&self, method: &str, ids: &[i64], mut arguments: Value) -> Value {
         arguments["ids"] = json!(ids);
         for flag in [
             "skip_sms",
@@ -189,11 +210,11 @@ impl<'a> Sale<'a> {
         self.tenant.odoo.staff(method, &arguments)
     }
 
-    fn press(&self, method: &str, id: i64) -> Value {
+    pub fn press(&self, method: &str, id: i64) -> Value {
         self.call(method, &[id], json!({}))
     }
 
-    fn create(&self, model: &str, values: &Value) -> i64 {
+    pub fn create(&self, model: &str, values: &Value) -> i64 {
         self.tenant.create(model, values).as_i64().expect("an id")
     }
 
@@ -201,11 +222,11 @@ impl<'a> Sale<'a> {
     pub fn play(&self, event: Event) {
         match event {
             Event::CancelInErp if !self.is_cancelled() => {
-                drop(self.press("sale.order/action_cancel", self.head.id))
+                drop(self.press("sale.order/action_cancel", self.head.id));
             }
             Event::ShipAll => self.ship(|line| line.open),
             Event::ShipPiece(product) => {
-                self.ship(|line| line.open.min((line.id == self.goods(product).id).into()))
+                self.ship(|line| line.open.min((line.id == self.goods(product).id).into()));
             }
             Event::Return(product) => self.take_back(&self.goods(product), 1),
             Event::Invoice if self.is_confirmed() => self.invoice(),
@@ -421,8 +442,12 @@ impl<'a> Sale<'a> {
 impl fmt::Display for Sale<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "  {:?}\n  {:?}", self.head, self.documents)?;
-        self.lines
-            .iter()
-            .try_for_each(|line| writeln!(f, "  {line:?}"))
+        for line in &self.lines {
+            writeln!(f, "  {line:?}")?;
+        }
+        for booking in self.bookings() {
+            writeln!(f, "  {booking:?}")?;
+        }
+        Ok(())
     }
 }

@@ -9,6 +9,7 @@ use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use super::fixture::{Firm, ON_DELIVERY, ON_ORDER, named, settings};
+use crate::odoo::variable::number_or;
 use support::database::Dialect;
 use support::lossy_proxy::NetworkFault;
 use support::process::Process;
@@ -103,7 +104,7 @@ impl Purchase {
         match self.story {
             Story::CalledOff => {}
             Story::PieceRefundedBeforeShipping | Story::ReducedAndRepaid => {
-                firm.tenant.ship(&self.number, 2, "JD1")
+                firm.tenant.ship(&self.number, 2, "JD1");
             }
             _ => firm.tenant.ship(&self.number, 3, "JD1"),
         }
@@ -254,12 +255,10 @@ fn audit(firm: &Firm<'_>, mode: &str, purchases: &[Purchase]) {
 }
 
 fn prove(mode: &str) {
-    #[expect(clippy::disallowed_methods, reason = "an option of `make test-odoo`")]
-    let count = std::env::var("PURCHASES")
-        .map_or(STORIES.len(), |text| text.parse().expect("a whole number"));
+    let count = number_or("PURCHASES", STORIES.len());
     let limit = Duration::from_mins(15 + count as u64);
     prove_within(limit, Dialect::Postgres, async |world| {
-        trade(&world, mode, count).await
+        trade(&world, mode, count).await;
     });
 }
 

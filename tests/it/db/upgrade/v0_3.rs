@@ -1,10 +1,38 @@
 //! The databases that version 0.3.0 wrote. `v0_3/README.md` lists their orders.
 
+use order_service::db::Db;
+use order_service::order::ledger;
+use order_service::store::order;
 use serde_json::{Value, json};
 
 use super::{DIALECTS, Saved};
 use support::erp::FakeErp;
+use support::process;
 use support::relay::{ManualRelay, make_due_on};
+use support::settings::config;
+
+/// The payment of order 39 and its refund of 5.00 were booked by hand.
+#[test]
+fn erasure_keeps_the_money_that_was_booked_by_hand() {
+    for dialect in DIALECTS {
+        let (database, _) = Saved::V0_3.upgraded(dialect);
+        let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
+        let tenant_id = "acme".into();
+        let row = order::by_shop_id(&mut db, &tenant_id, "woocommerce/sk", "39");
+        let order_id = row.expect("it is read").expect("it exists").order_id;
+
+        let erase = format!("erase --tenant acme --order {order_id} --reason asked");
+        let arguments: Vec<&str> = erase.split(' ').collect();
+        let output = process::run(database.url(), &arguments, &[]);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(database.count("orders WHERE erased_at IS NOT NULL"), 1);
+
+        let ledger = ledger::find(&mut db, &tenant_id, &order_id);
+        let balance = ledger.expect("it is read").expect("it exists").balance();
+        let sums = [balance.paid, balance.refunded].map(|sum| format!("{sum:.2}"));
+        assert_eq!(sums, ["35.70", "5.00"], "{dialect:?}");
+    }
+}
 
 #[tokio::test]
 async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {

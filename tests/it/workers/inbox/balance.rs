@@ -321,6 +321,43 @@ on_either_database! {
         assert_eq!(types(&erp), ["order.created", "order.cancelled"]);
     }
 
+    async fn money_booked_by_hand_counts_once_and_is_never_sent_after_its_issues_are_gone(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        let grant = |scopes: &str| world.database().execute(&format!("UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CHANNEL}'"));
+        grant("orders:write");
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        close(&world).await;
+        save(&world, &shop, &with_refund(mugs(9, "processing", 2), "5.00")).await;
+        assert_eq!(codes(&world), ["refund_not_sent"]);
+        close(&world).await;
+        assert_settled(&world, 15, 2);
+
+        world.database().execute("DELETE FROM issues");
+        assert_settled(&world, 15, 2);
+
+        grant("orders:write,payments:write");
+        save(&world, &shop, &with_refund(mugs(10, "processing", 2), "5.00")).await;
+        assert_settled(&world, 15, 2);
+        assert_eq!(world.rows("SELECT paid_amount, refunded_amount FROM orders"), [json!({"paid_amount": "20", "refunded_amount": "5"})]);
+        assert_eq!([world.count("payments"), world.count("refunds")], [0, 0]);
+        assert_eq!(types(&erp), ["order.created"]);
+    }
+
+    async fn a_refund_deleted_by_hand_stays_deleted_after_its_issue_is_gone(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        save(&world, &shop, &with_refund(mugs(8, "processing", 2), "5.00")).await;
+        save(&world, &shop, &mugs(9, "processing", 2)).await;
+        assert_eq!(codes(&world), ["refund_deleted"]);
+        close(&world).await;
+
+        world.database().execute("DELETE FROM issues");
+        save(&world, &shop, &mugs(10, "processing", 2)).await;
+        assert_settled(&world, 20, 2);
+        assert_eq!(types(&erp), ["order.created", "payment.received", "refund.created"]);
+    }
+
     async fn an_order_paid_and_cancelled_before_its_import_is_an_issue_until_it_is_refunded(world: World) {
         let shop = Woo::connect(&world);
         shop.send_order(&mugs(8, "processing", 2)).await;

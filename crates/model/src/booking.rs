@@ -1,0 +1,185 @@
+//! Decides what the service books next for an order. No I/O and no clock.
+//!
+//! A customer pays 100, gets the goods, and is refunded 30. The ERP has the payment, and a draft
+//! credit note. [`next_booking`] then returns these steps, one in each call: create the invoice,
+//! post the invoice, post the credit note, pay out 30, and match all four with each other. The
+//! connector books one step, reads the sale again, and asks for the next one.
+//!
+//! Each step follows from what the ERP has now, whoever has booked it. A repeated message, a lost
+//! response or a clerk who was faster therefore books nothing twice.
+
+use std::collections::BTreeMap;
+
+use chrono::NaiveDate;
+use rust_decimal::Decimal;
+
+use crate::ledger::Ledger;
+use crate::sale::{ErpId, OpenItem, Sale};
+
+mod documents;
+mod payouts;
+#[cfg(test)]
+mod tests;
+
+/// The part of an order's books that is the service's to book. Staff keep the rest.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a setting of its own"
+)]
+pub struct BookingOptions {
+    /// Whether the service makes the order's invoices, and posts all its credit notes.
+    pub invoices: bool,
+    /// Whether the time has come to invoice the order.
+    pub is_invoice_due: bool,
+    /// Whether the ERP has a product for a line that makes up for rounding.
+    pub adds_rounding: bool,
+    /// The ids of the refunds whose credit notes the service posts, even without `invoices`.
+    pub credit_notes: Vec<String>,
+    /// The ids of the refunds that the service pays out.
+    pub payouts: Vec<String>,
+    /// Whether the service matches documents and money with each other.
+    pub matches: bool,
+}
+
+/// What is to happen next in an order's books.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NextBooking {
+    /// This step is missing.
+    Book(Booking),
+    /// The service has booked all that it may, and these things are left for staff. There is at
+    /// least one.
+    Stop(Vec<Obstacle>),
+    /// Nothing is missing.
+    Done,
+}
+
+/// One entry that the connector makes in the ERP.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Booking {
+    /// Have the ERP make a draft of all that it offers to invoice.
+    CreateInvoice,
+    /// Add a line without tax to a draft, so that the documents give the net sale to the cent.
+    AddRounding {
+        /// The draft.
+        document: ErpId,
+        /// What to add to the draft's total. It can be below zero.
+        amount: Decimal,
+    },
+    /// Post a draft.
+    Post {
+        /// The draft.
+        document: ErpId,
+        /// The day on which to book it, if that is not the document's own date.
+        book_on: Option<NaiveDate>,
+    },
+    /// Book an outgoing payment for a refund.
+    PayOut(Payout),
+    /// Set these open items of one account off against each other.
+    Match(Vec<ErpId>),
+}
+
+/// The part of a refund that leaves one journal. A refund has at most one payout in each journal,
+/// so the refund and the journal identify it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Payout {
+    /// Our id of the refund.
+    pub refund_id: String,
+    /// The journal that has received the customer's payment.
+    pub journal: ErpId,
+    /// The customer on whose account that payment is now.
+    pub customer: Option<ErpId>,
+    /// The amount, above zero.
+    pub amount: Decimal,
+}
+
+/// Why the service does not book something that is missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The invoice is a draft that does not give the net sale, or that staff are working on.
+    DraftInvoice,
+    /// The order has an invoice, but is no longer invoiced in full, and the rest is left to staff.
+    PartlyInvoiced,
+    /// The order has shipped, and the service cannot invoice it.
+    NotInvoiced,
+    /// A credit note that staff have made or reset is still a draft.
+    DraftCreditNote,
+    /// Staff may have paid out this part of a refund already.
+    PossiblyPaidOut {
+        /// Our id of the refund.
+        refund_id: String,
+        /// The amount that is not paid out.
+        amount: Decimal,
+        /// The numbers of the unassigned bookings that may be that money.
+        bookings: Vec<String>,
+    },
+    /// No journal of the service has this part of a refund left, so the money has gone another way.
+    NoJournalCovers {
+        /// Our id of the refund.
+        refund_id: String,
+        /// The amount that is not paid out.
+        amount: Decimal,
+    },
+}
+
+/// Returns the next step that is missing in a sale's books, or the reasons to stop.
+///
+/// Documents come first, then payouts, then matching. An obstacle holds up only its own step: a
+/// refund is paid out although the invoice is still a draft. Nothing is booked in a section that
+/// the sale lacks.
+#[must_use]
+pub fn next_booking(ledger: &Ledger, sale: &Sale, options: &BookingOptions) -> NextBooking {
+    let mut obstacles = Vec::new();
+
+    if let Some(books) = &sale.books {
+        let invoicing = documents::Invoicing::new(ledger, sale.status, books, options);
+        if let Some(step) = invoicing.next_step() {
+            return NextBooking::Book(step);
+        }
+        obstacles.extend(invoicing.obstacle());
+    }
+
+    if let Some(money) = &sale.money {
+        let invoiced_customer = sale
+            .books
+            .as_ref()
+            .and_then(|books| books.customer.as_ref());
+        for missing in payouts::missing(ledger, money, invoiced_customer, &options.payouts) {
+            match missing {
+                Ok(payout) => return NextBooking::Book(Booking::PayOut(payout)),
+                Err(obstacle) => obstacles.push(obstacle),
+            }
+        }
+
+        if options.matches
+            && let Some(items) = items_to_match(&money.open_items)
+        {
+            return NextBooking::Book(Booking::Match(items));
+        }
+    }
+
+    if obstacles.is_empty() {
+        return NextBooking::Done;
+    }
+    NextBooking::Stop(obstacles)
+}
+
+/// The open items of the first account that has items on both sides.
+///
+/// An ERP may also agree to match the items of two customers, and would leave both accounts wrong.
+fn items_to_match(open_items: &[OpenItem]) -> Option<Vec<ErpId>> {
+    let mut by_account: BTreeMap<&ErpId, Vec<&OpenItem>> = BTreeMap::new();
+    for item in open_items {
+        by_account.entry(&item.account).or_default().push(item);
+    }
+
+    for items in by_account.into_values() {
+        let has_credit = items.iter().any(|item| item.amount > Decimal::ZERO);
+        let has_debit = items.iter().any(|item| item.amount < Decimal::ZERO);
+        if has_credit && has_debit {
+            return Some(items.iter().map(|item| item.id.clone()).collect());
+        }
+    }
+
+    None
+}

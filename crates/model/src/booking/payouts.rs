@@ -1,0 +1,261 @@
+//! Decides which refunds still have to be booked as outgoing payments, and in which journal.
+//!
+//! A customer pays 100 by card, and is refunded 30. The card provider has returned those 30, so the
+//! service books them in the card journal. If staff have already booked 10 to that customer for
+//! this sale, the service books only 20. A journal never pays out more than it has received.
+
+use rust_decimal::Decimal;
+
+use super::{Obstacle, Payout};
+use crate::ledger::{Ledger, RefundEntry};
+use crate::sale::{ErpId, MoneyBooking, MoneyOrigin, MoneyStatus, SaleMoney, UnassignedMoney};
+use crate::tolerance;
+
+/// A journal in which the service has booked a payment of the order.
+struct PaymentJournal<'a> {
+    id: &'a ErpId,
+    /// The customer on whose account that payment was booked.
+    payer: Option<&'a ErpId>,
+    /// What the journal still holds of the order's money.
+    left: Decimal,
+}
+
+/// The payouts that the refunds in `refund_ids` lack, each ready to be booked or with its obstacle.
+pub(super) fn missing(
+    ledger: &Ledger,
+    money: &SaleMoney,
+    invoiced_customer: Option<&ErpId>,
+    refund_ids: &[String],
+) -> Vec<Result<Payout, Obstacle>> {
+    // Whoever books an order's payments also books its payouts. If staff have cancelled all that
+    // was received, the comparison reports that cause, and the payouts wait.
+    let mut journals = payment_journals(ledger, money);
+    let has_received = money.posted().any(|one| one.amount > Decimal::ZERO);
+    if journals.is_empty() || !has_received {
+        return Vec::new();
+    }
+
+    // The refunds that are left to staff come first. Staff's outgoing payments count for those
+    // refunds before ours, and those refunds use up their share of the journals too.
+    let mut refunds: Vec<&RefundEntry> = ledger.refunds().iter().collect();
+    refunds.sort_by_key(|refund| id_if_ours(refund, money, refund_ids).is_some());
+
+    // But a booking of exactly 30 is for the refund of 30, and not partly for staff's refund of 20.
+    refunds.sort_by_key(|refund| !has_booking_of_same_amount(refund, ledger, money));
+
+    // Staff can return two refunds with one booking that names only the first.
+    let mut paid_out_for_any_refund = paid_out_without_refund(ledger, money);
+    for refund in &refunds {
+        let beyond_refund = paid_out_for(refund, money) - refund.moved();
+        paid_out_for_any_refund += beyond_refund.max(Decimal::ZERO);
+    }
+
+    let mut missing = Vec::new();
+    for refund in refunds {
+        let mut unpaid = (refund.moved() - paid_out_for(refund, money)).max(Decimal::ZERO);
+
+        let covered = unpaid.min(paid_out_for_any_refund);
+        paid_out_for_any_refund -= covered;
+        unpaid -= covered;
+
+        let our_id = id_if_ours(refund, money, refund_ids);
+        for journal in &mut journals {
+            let amount = unpaid.min(journal.left);
+            if amount <= Decimal::ZERO || has_our_payout(refund, journal.id, money) {
+                continue;
+            }
+            journal.left -= amount;
+            unpaid -= amount;
+
+            if let Some(refund_id) = our_id {
+                let payout = Payout {
+                    refund_id: refund_id.clone(),
+                    journal: journal.id.clone(),
+                    customer: payee(journal.payer, invoiced_customer, money).cloned(),
+                    amount,
+                };
+                missing.push(unless_possibly_paid_out(payout, refund, &money.unassigned));
+            }
+        }
+
+        if let Some(refund_id) = our_id
+            && unpaid > Decimal::ZERO
+        {
+            missing.push(Err(Obstacle::NoJournalCovers {
+                refund_id: refund_id.clone(),
+                amount: unpaid,
+            }));
+        }
+    }
+
+    missing
+}
+
+/// The refund's id, if the service is to pay it out. A payout that staff have cancelled is not
+/// booked again, so its refund is left to staff.
+fn id_if_ours<'a>(
+    refund: &'a RefundEntry,
+    money: &SaleMoney,
+    refund_ids: &[String],
+) -> Option<&'a String> {
+    let was_cancelled = money
+        .bookings
+        .iter()
+        .any(|booking| booking.status == MoneyStatus::Cancelled && booking.is_payout_of(refund));
+    if was_cancelled {
+        return None;
+    }
+
+    refund.id.as_ref().filter(|id| refund_ids.contains(id))
+}
+
+/// The journals from which the service may pay out, in the order of their first payments.
+///
+/// A journal stays the service's when staff cancel our payment and enter it again there. Any other
+/// journal is reconciled by staff with their bank statements, which would book our payout again.
+fn payment_journals<'a>(ledger: &Ledger, money: &'a SaleMoney) -> Vec<PaymentJournal<'a>> {
+    let mut journals: Vec<PaymentJournal<'_>> = Vec::new();
+
+    for booking in &money.bookings {
+        let is_our_payment = matches!(booking.origin, MoneyOrigin::Payment { .. });
+        let Some(id) = &booking.journal else {
+            continue;
+        };
+        if !is_our_payment || journals.iter().any(|journal| journal.id == id) {
+            continue;
+        }
+
+        let in_journal = money
+            .posted()
+            .filter(|one| one.journal.as_ref() == Some(id) && !is_rounding(one, ledger));
+        journals.push(PaymentJournal {
+            id,
+            payer: booking.customer.as_ref(),
+            left: in_journal.map(|one| one.amount).sum(),
+        });
+    }
+
+    journals
+}
+
+/// Whether staff have written off a few cents that rounding has left open. No money has moved for
+/// those, so a refund of 30 is still paid out as 30, and not as 29.99.
+fn is_rounding(booking: &MoneyBooking, ledger: &Ledger) -> bool {
+    let is_tiny = booking.amount.abs() <= tolerance::booking(ledger.order().minor_unit());
+    let mut refunds = ledger.refunds().iter();
+    let may_be_payout =
+        refunds.any(|refund| booking.is_payout_of(refund) || booking.amount == -refund.moved());
+
+    booking.is_by_staff() && is_tiny && !may_be_payout
+}
+
+/// Whether staff have paid out the amount of this refund, in one booking that names no refund.
+fn has_booking_of_same_amount(refund: &RefundEntry, ledger: &Ledger, money: &SaleMoney) -> bool {
+    money.posted().any(|booking| {
+        let names_refund = ledger.refunds().iter().any(|one| booking.is_payout_of(one));
+        booking.is_by_staff() && !names_refund && booking.amount == -refund.moved()
+    })
+}
+
+/// What is booked as paid out for this refund by name, as an amount above zero.
+fn paid_out_for(refund: &RefundEntry, money: &SaleMoney) -> Decimal {
+    let payouts = money.posted().filter(|one| one.is_payout_of(refund));
+    -payouts.map(|payout| payout.amount).sum::<Decimal>()
+}
+
+fn has_our_payout(refund: &RefundEntry, journal: &ErpId, money: &SaleMoney) -> bool {
+    money.posted().any(|booking| {
+        !booking.is_by_staff()
+            && booking.is_payout_of(refund)
+            && booking.journal.as_ref() == Some(journal)
+    })
+}
+
+/// What has gone back to the customer without naming one of the order's refunds, as an amount above
+/// zero. That is money that staff have paid out, and the payouts of refunds that are deleted.
+///
+/// Staff also move a payment of 100 to another customer by booking 100 out and 100 in. The sale has
+/// then received 100 more than was paid. Such a pair has returned nothing, and is left out.
+fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
+    let (incoming, outgoing): (Vec<&MoneyBooking>, Vec<&MoneyBooking>) = money
+        .posted()
+        .filter(|booking| !is_rounding(booking, ledger))
+        .partition(|booking| booking.amount > Decimal::ZERO);
+
+    let received: Decimal = incoming.iter().map(|booking| booking.amount).sum();
+    let mut surplus = received - ledger.paid() - ledger.paid_ahead();
+    let mut entered_by_staff: Vec<Decimal> = incoming
+        .iter()
+        .filter(|booking| booking.is_by_staff())
+        .map(|booking| booking.amount)
+        .collect();
+
+    let mut paid_out = Decimal::ZERO;
+    for booking in outgoing {
+        let mut refunds = ledger.refunds().iter();
+        if refunds.any(|refund| booking.is_payout_of(refund)) {
+            continue;
+        }
+
+        let amount = -booking.amount;
+        let other_half = entered_by_staff
+            .iter()
+            .position(|entered| *entered == amount);
+        match other_half {
+            Some(place) if booking.is_by_staff() && amount <= surplus => {
+                entered_by_staff.remove(place);
+                surplus -= amount;
+            }
+            _ => paid_out += amount,
+        }
+    }
+
+    paid_out
+}
+
+/// The customer on whose account a payout is booked: the payer, unless staff have moved the money
+/// to the customer of the invoice.
+fn payee<'a>(
+    payer: Option<&'a ErpId>,
+    invoiced_customer: Option<&'a ErpId>,
+    money: &SaleMoney,
+) -> Option<&'a ErpId> {
+    let of_payer = money.posted().filter(|one| one.customer.as_ref() == payer);
+    let held_by_payer: Decimal = of_payer.map(|booking| booking.amount).sum();
+    if held_by_payer > Decimal::ZERO {
+        return payer;
+    }
+
+    invoiced_customer.or(payer)
+}
+
+/// Stops a payout if staff have booked an outgoing payment that nothing explains, and that may be
+/// the same money.
+///
+/// Any amount to the same customer may be, because staff can return several refunds at once. An
+/// expense, or a booking without a customer, may be only if it has the amount of the payout or of
+/// its whole refund.
+fn unless_possibly_paid_out(
+    payout: Payout,
+    refund: &RefundEntry,
+    unassigned: &[UnassignedMoney],
+) -> Result<Payout, Obstacle> {
+    let mut bookings = Vec::new();
+    for booking in unassigned {
+        let has_same_amount = [payout.amount, refund.moved()].contains(&-booking.amount);
+        let went_to_customer =
+            booking.amount < Decimal::ZERO && booking.is_of_customer && !booking.is_expense;
+        if has_same_amount || went_to_customer {
+            bookings.push(booking.number.clone());
+        }
+    }
+
+    if bookings.is_empty() {
+        return Ok(payout);
+    }
+    Err(Obstacle::PossiblyPaidOut {
+        refund_id: payout.refund_id,
+        amount: payout.amount,
+        bookings,
+    })
+}

@@ -1,0 +1,366 @@
+//! Tables of an order's events, the [facts of its sale](crate::sale::notation), and what is booked.
+
+use super::*;
+use crate::sale::notation::{decimal, id, play, sale};
+
+/// The service books everything, and the invoice is due.
+fn everything(ledger: &Ledger) -> BookingOptions {
+    let refund_ids = ledger.refunds().iter().filter_map(|one| one.id.clone());
+
+    BookingOptions {
+        invoices: true,
+        is_invoice_due: true,
+        adds_rounding: true,
+        credit_notes: Vec::new(),
+        payouts: refund_ids.collect(),
+        matches: true,
+    }
+}
+
+fn only_documents(ledger: &Ledger) -> BookingOptions {
+    BookingOptions {
+        payouts: Vec::new(),
+        ..everything(ledger)
+    }
+}
+
+fn only_payouts(ledger: &Ledger) -> BookingOptions {
+    BookingOptions {
+        invoices: false,
+        ..everything(ledger)
+    }
+}
+
+/// Books steps until there is none, as a connector does. Returns them, and then any obstacles.
+fn book_all(ledger: &Ledger, facts: &str, options: &BookingOptions) -> String {
+    let mut facts: Vec<String> = facts.split(", ").map(str::to_owned).collect();
+    let mut story = Vec::new();
+
+    while story.len() < 10 {
+        match next_booking(ledger, &sale(&facts.join(", ")), options) {
+            NextBooking::Book(step) => story.push(book(&step, &mut facts)),
+            NextBooking::Stop(obstacles) => {
+                story.extend(obstacles.iter().map(describe));
+                return story.join(", ");
+            }
+            NextBooking::Done => return story.join(", "),
+        }
+    }
+
+    panic!("the steps do not end: {story:?}");
+}
+
+/// Changes the facts as the ERP would, and describes the step.
+fn book(step: &Booking, facts: &mut Vec<String>) -> String {
+    match step {
+        Booking::CreateInvoice => {
+            let total = sale(&facts.join(", ")).books.unwrap().to_invoice;
+            facts.push(format!("invoice {total} draft"));
+            format!("create invoice {total}")
+        }
+        Booking::AddRounding { document, amount } => {
+            let (kind, total) = document.0.split_once(' ').unwrap();
+            let rounded = format!("{kind} {}", (decimal(total) + amount).normalize());
+            let draft = draft_among(facts, document);
+            *draft = draft.replace(&document.0, &rounded);
+            format!("add {amount} to {kind}")
+        }
+        Booking::Post { document, book_on } => {
+            let draft = draft_among(facts, document);
+            *draft = draft.replace(" draft", "");
+            let day = book_on.map(|day| format!(" on {day}")).unwrap_or_default();
+            format!("post {}{day}", document.0)
+        }
+        Booking::PayOut(payout) => {
+            let Payout {
+                refund_id, amount, ..
+            } = payout;
+            let journal = &payout.journal.0;
+            let customer = &payout.customer.as_ref().unwrap().0;
+            facts.push(format!(
+                "payout {amount} for={refund_id} in={journal} on={customer}"
+            ));
+            format!("{amount} from {journal} to {customer}")
+        }
+        Booking::Match(_) => panic!("the notation has no open items"),
+    }
+}
+
+fn draft_among<'a>(facts: &'a mut [String], document: &ErpId) -> &'a mut String {
+    let start = format!("{} draft", document.0);
+    let draft = facts.iter_mut().find(|fact| fact.starts_with(&start));
+    draft.expect("only a new draft is changed")
+}
+
+fn describe(obstacle: &Obstacle) -> String {
+    match obstacle {
+        Obstacle::PossiblyPaidOut {
+            amount, bookings, ..
+        } => format!("{amount} may be {}", bookings.join(" or ")),
+        Obstacle::NoJournalCovers { amount, .. } => format!("{amount} uncovered"),
+        without_figures => format!("{without_figures:?}"),
+    }
+}
+
+#[track_caller]
+fn check(options: fn(&Ledger) -> BookingOptions, rows: &[(&str, &str, &str)]) {
+    for (events, facts, expected) in rows {
+        let ledger = play(events).unwrap();
+        let story = book_all(&ledger, facts, &options(&ledger));
+        assert_eq!(story, *expected, "{events}: {facts}");
+    }
+}
+
+#[test]
+fn documents_come_before_payouts_and_an_obstacle_holds_up_only_its_own_step() {
+    const REFUNDED: &str = "pay 100, ship 8, refund 30";
+    #[rustfmt::skip]
+    check(everything, &[
+        (REFUNDED, "payment 100, credit 30 draft", "create invoice 100, post invoice 100, post credit 30, 30 from card to anna"),
+        (REFUNDED, "payment 100, credit 30, invoice 100, payout 30", ""),
+        (REFUNDED, "payment 100, credit 30 draft, total 95", "create invoice 95, 30 from card to anna, DraftInvoice"),
+        (REFUNDED, "payment 100, invoice 100 reset, unassigned -30", "DraftInvoice, 30 may be U-30"),
+    ]);
+}
+
+#[test]
+fn an_invoice_is_posted_only_if_the_documents_give_the_net_sale() {
+    #[rustfmt::skip]
+    check(only_documents, &[
+        ("pay 100", "", "create invoice 100, post invoice 100"),
+        ("pay 100", "invoice 100 draft", "post invoice 100"),
+        ("pay 100", "invoice 100", ""),
+        ("pay 100", "total 99.97", "create invoice 99.97, add 0.03 to invoice, post invoice 100"),
+        ("pay 100", "total 99.96", "create invoice 99.96, DraftInvoice"),
+        // The refund's credit note has yet to arrive.
+        ("pay 100, refund 30", "", "create invoice 100, DraftInvoice"),
+        ("pay 100, edit 11 1", "invoice 100, total 130", "create invoice 30, post invoice 30"),
+        // The ERP offers 30 more, which the order does not have.
+        ("pay 100", "invoice 100, total 130", "PartlyInvoiced"),
+    ]);
+}
+
+#[test]
+fn what_staff_have_taken_over_is_left_to_them() {
+    const SHIPPED: &str = "pay 100, edit 8 0, ship 8";
+    #[rustfmt::skip]
+    check(only_documents, &[
+        (SHIPPED, "total 80, invoice 80 reset", "DraftInvoice"),
+        (SHIPPED, "total 80, invoice 80 draft collective", "DraftInvoice"),
+        (SHIPPED, "total 80, invoice 80 cancelled", "NotInvoiced"),
+        (SHIPPED, "total 80, unlinked", "NotInvoiced"),
+        (SHIPPED, "total 80, quotation", "NotInvoiced"),
+        (SHIPPED, "total 80, invoice 80, note 5 draft", "DraftCreditNote"),
+        // The comparison reports the reversal, as a difference in the net sale.
+        (SHIPPED, "total 80, invoice 80, reversal 80", ""),
+    ]);
+}
+
+#[test]
+fn an_erp_that_invoices_deliveries_waits_until_the_goods_are_final() {
+    #[rustfmt::skip]
+    check(only_documents, &[
+        ("pay 100, edit 8 0, ship 5", "total 80, undelivered goods", ""),
+        ("pay 100, edit 8 0, ship 8", "total 80, undelivered goods", "create invoice 80, post invoice 80"),
+        ("pay 100, edit 8 0, ship 8, return 1", "total 80, undelivered goods", "NotInvoiced"),
+        ("pay 100, edit 8 0, ship 8", "total 80, undelivered services", "NotInvoiced"),
+    ]);
+}
+
+#[test]
+fn a_credit_note_is_posted_once_posted_invoices_cover_it() {
+    const REFUNDED: &str = "pay 100, refund 30";
+    #[rustfmt::skip]
+    check(only_documents, &[
+        (REFUNDED, "invoice 100, credit 30 draft", "post credit 30"),
+        (REFUNDED, "invoice 100 day=2027-02-01, credit 30 draft day=2027-01-20", "post credit 30 on 2027-02-01"),
+        (REFUNDED, "invoice 100 day=2027-02-01, credit 30 draft day=2027-02-02", "post credit 30"),
+        (REFUNDED, "invoice 100, credit 30 reset", "DraftCreditNote"),
+        (REFUNDED, "invoice 100, note 80, credit 30 draft", "DraftCreditNote"),
+        ("pay 100, edit 5 1", "total 70.01, invoice 100, correction 29.99 draft", "add 0.01 to correction, post correction 30"),
+        // The refund is deleted, or an edit has turned its credit into a repayment.
+        ("pay 100, refund 30, delete 30", "invoice 100, credit 30 draft", "DraftCreditNote"),
+        ("pay 100, refund 30, edit 5 1", "total 70, invoice 70, credit 30 draft", "DraftCreditNote"),
+        // Staff are to reverse the credit note, although the ERP offers its goods again.
+        ("pay 100, refund 30, delete 30", "total 130, invoice 100, credit 30", "PartlyInvoiced"),
+    ]);
+}
+
+#[test]
+fn the_options_limit_what_is_booked() {
+    let ledger = play("pay 100, refund 30").unwrap();
+    let nothing = BookingOptions::default();
+    let invoiced = "payment 100, invoice 100, credit 30 draft";
+    assert_eq!(book_all(&ledger, invoiced, &nothing), "");
+
+    let one_credit_note = BookingOptions {
+        credit_notes: vec!["30".to_owned()],
+        ..BookingOptions::default()
+    };
+    let story = book_all(&ledger, invoiced, &one_credit_note);
+    assert_eq!(story, "post credit 30");
+
+    let not_due = BookingOptions {
+        is_invoice_due: false,
+        ..only_documents(&ledger)
+    };
+    assert_eq!(book_all(&ledger, "credit 30 draft", &not_due), "");
+
+    let no_rounding = BookingOptions {
+        adds_rounding: false,
+        ..only_documents(&ledger)
+    };
+    let story = book_all(&ledger, "total 99.99, credit 30", &no_rounding);
+    assert_eq!(story, "create invoice 99.99, post invoice 99.99");
+}
+
+#[test]
+fn nothing_is_booked_in_a_section_that_the_sale_lacks() {
+    let ledger = play("pay 100, refund 30").unwrap();
+    let next = next_booking(&ledger, &Sale::default(), &everything(&ledger));
+    assert_eq!(next, NextBooking::Done);
+}
+
+/// Of these two refunds, staff pay out the 20, and the service the 30.
+const TWO_REFUNDS: &str = "pay 100, refund 20, refund 30";
+
+fn only_second_payout(ledger: &Ledger) -> BookingOptions {
+    BookingOptions {
+        payouts: vec!["30".to_owned()],
+        ..only_payouts(ledger)
+    }
+}
+
+#[test]
+fn a_journal_pays_out_no_more_than_it_has_received() {
+    #[rustfmt::skip]
+    check(only_second_payout, &[
+        (TWO_REFUNDS, "", ""),
+        (TWO_REFUNDS, "staff 100", ""),
+        (TWO_REFUNDS, "payment 100 cancelled", ""),
+        (TWO_REFUNDS, "payment 100", "30 from card to anna"),
+        (TWO_REFUNDS, "payment 25, payment 9 in=wallet", "5 from card to anna, 9 from wallet to anna, 16 uncovered"),
+        (TWO_REFUNDS, "payment 15", "30 uncovered"),
+    ]);
+}
+
+#[test]
+fn a_refund_is_paid_out_once_whoever_has_booked_it() {
+    #[rustfmt::skip]
+    check(only_second_payout, &[
+        (TWO_REFUNDS, "payment 100, payout 30 draft", "30 from card to anna"),
+        (TWO_REFUNDS, "payment 100, payout 30", ""),
+        (TWO_REFUNDS, "payment 100, payout 30 cancelled", ""),
+        (TWO_REFUNDS, "payment 100, staff -30 for=30", ""),
+        (TWO_REFUNDS, "payment 100, staff -10 for=30", "20 from card to anna"),
+        // Money without a refund's name counts for staff's own refund first.
+        (TWO_REFUNDS, "payment 100, staff -20", "30 from card to anna"),
+        (TWO_REFUNDS, "payment 100, staff -20, staff -20", "10 from card to anna"),
+        (TWO_REFUNDS, "payment 100, staff -20, staff -30", ""),
+        (TWO_REFUNDS, "payment 100, staff -45 in=bank", "5 from card to anna"),
+        (TWO_REFUNDS, "payment 100, payout 50 for=deleted", ""),
+        // Unless it has exactly the amount of ours.
+        (TWO_REFUNDS, "payment 100, staff -30", ""),
+        // One booking returns both refunds, and names the first.
+        (TWO_REFUNDS, "payment 100, staff -50 for=20", ""),
+    ]);
+}
+
+#[test]
+fn only_money_that_has_moved_is_paid_out() {
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        ("pay 30, refund 40", "payment 30", "30 from card to anna"),
+        ("refund 10, pay 90", "payment 90", ""),
+        ("pay 100, edit 5 1, refund 30", "payment 100", "30 from card to anna"),
+        ("pay 100, cancel, refund 100", "payment 100, cancelled", "100 from card to anna"),
+    ]);
+}
+
+#[test]
+fn a_written_off_cent_is_no_part_of_a_payout() {
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        ("pay 100, refund 30", "payment 100, staff -0.01 in=misc", "30 from card to anna"),
+        ("pay 100, refund 100", "payment 100, staff -0.01", "100 from card to anna"),
+        ("pay 100, refund 0.01", "payment 100, staff -0.01", ""),
+    ]);
+}
+
+#[test]
+fn a_refund_that_replaces_a_deleted_one_is_paid_out_only_for_the_rest() {
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        ("pay 100, refund 10, delete 10, refund 30", "payment 100, payout 10", "20 from card to anna"),
+        ("pay 100, refund 30, delete 30, refund 10", "payment 100, payout 30", ""),
+    ]);
+}
+
+#[test]
+fn refunds_are_still_paid_out_after_staff_have_moved_the_payment_to_a_company() {
+    const REFUNDED: &str = "pay 100, refund 30";
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        (REFUNDED, "customer firm, payment 100", "30 from card to anna"),
+        // A journal entry, an outgoing and an incoming payment, and a payment that is entered
+        // again.
+        (REFUNDED, "customer firm, payment 100, staff -100 in=misc, staff 100 in=misc on=firm", "30 from card to firm"),
+        (REFUNDED, "customer firm, payment 100, staff -100, staff 100 on=firm", "30 from card to firm"),
+        (REFUNDED, "customer firm, payment 100 cancelled, staff 100 on=firm", "30 from card to firm"),
+        // Staff have also paid the refund out.
+        (REFUNDED, "customer firm, payment 100, staff -100, staff 100 on=firm, staff -30 on=firm", ""),
+        ("pay 100, refund 100", "customer firm, payment 100, staff -100, staff 100 on=firm, staff -100 on=firm", ""),
+        ("pay 100, refund 100", "customer firm, payment 100 cancelled, staff 100 on=firm, staff -100 on=firm", ""),
+        // Staff reconcile the bank themselves.
+        (REFUNDED, "customer firm, payment 100 cancelled, staff 100 in=bank on=firm", "30 uncovered"),
+    ]);
+}
+
+#[test]
+fn an_unexplained_outgoing_payment_stops_a_payout_that_it_may_be() {
+    const REFUNDED: &str = "pay 100, refund 30";
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        (REFUNDED, "payment 100, unassigned -30, unassigned -7", "30 may be U-30 or U-7"),
+        (REFUNDED, "payment 100, unassigned -30 nobody", "30 may be U-30"),
+        (REFUNDED, "payment 100, unassigned -30 expense", "30 may be U-30"),
+        (REFUNDED, "payment 100, unassigned -7 nobody, unassigned -2 expense, unassigned 30", "30 from card to anna"),
+        (REFUNDED, "payment 20, payment 80 in=wallet, unassigned -30 nobody", "20 may be U-30, 10 may be U-30"),
+        (REFUNDED, "payment 100, payout 30, unassigned -30", ""),
+    ]);
+}
+
+#[test]
+fn open_items_are_matched_last_and_only_within_one_account() {
+    let ledger = play("pay 100").unwrap();
+    let next = |facts: &str, items: &[(&str, i64)], options: &BookingOptions| {
+        let open_items = items.iter().map(|(account, amount)| OpenItem {
+            id: id(&amount.to_string()),
+            account: id(account),
+            amount: (*amount).into(),
+        });
+        let mut sale = sale(facts);
+        sale.money.as_mut().unwrap().open_items = open_items.collect();
+        next_booking(&ledger, &sale, options)
+    };
+    let options = everything(&ledger);
+
+    let two_accounts = [("anna", 100), ("firm", -100)];
+    let one_has_both_sides = [("anna", 100), ("firm", -100), ("firm", 30)];
+    assert_eq!(
+        next("invoice 100", &two_accounts, &options),
+        NextBooking::Done
+    );
+    assert_eq!(
+        next("invoice 100", &one_has_both_sides, &options),
+        NextBooking::Book(Booking::Match(vec![id("-100"), id("30")]))
+    );
+    assert_eq!(
+        next("", &one_has_both_sides, &options),
+        NextBooking::Book(Booking::CreateInvoice)
+    );
+    assert_eq!(
+        next("", &one_has_both_sides, &BookingOptions::default()),
+        NextBooking::Done
+    );
+}

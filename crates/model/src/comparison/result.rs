@@ -1,0 +1,201 @@
+//! The result of a comparison, in the form in which it is stored and published.
+
+use rust_decimal::Decimal;
+
+use crate::body::{List, SignedDecimal, Text};
+use crate::ledger::{Books, Document, Ledger};
+use crate::order::MAX_LINES;
+use crate::token_enum;
+
+token_enum! {
+    /// In what an order and its sale differ.
+    pub enum DifferenceKind {
+        /// The ERP has no sale for the order.
+        MissingSale = "missing_sale",
+        /// The order is cancelled, and the sale is not.
+        ActiveSale = "active_sale",
+        /// The sale is cancelled, and the customer has goods.
+        CancelledSale = "cancelled_sale",
+        /// The order may not ship, and the ERP ships it.
+        NotStopped = "not_stopped",
+        /// The order may ship, and the ERP holds it back.
+        NotReleased = "not_released",
+        /// Goods have come back, and are neither refunded nor sent again.
+        OutstandingReturn = "unsettled_return",
+        /// The customer gets too little of a line.
+        Shortfall = "shortfall",
+        /// The customer gets too much of a line.
+        Excess = "excess",
+        /// Invoices less credit notes are not the net sale.
+        NetSale = "net_sale",
+        /// A booked payment has another amount, or is gone. Only comparisons that version 0.3.0 has
+        /// stored have this kind.
+        Payment = "payment",
+        /// Unmatched money is booked on another customer than the invoice. The difference names one
+        /// of those bookings, and both of its figures are the unmatched amount.
+        Payer = "payer",
+        /// The money that the ERP has for the order is not net paid.
+        NetPaid = "net_paid",
+        /// The ERP lacks a shipment that the service has recorded. The difference names a line, and
+        /// has its shipped quantities. For a shipment that lists no lines, it names the shipment,
+        /// and has no figures.
+        LostShipment = "lost_shipment",
+        /// An invoice that was posted is gone. The difference has its number and its total.
+        LostInvoice = "lost_invoice",
+    }
+}
+
+crate::body! {
+    /// An order and its sale, side by side.
+    pub struct Comparison {
+        /// The order's net sale. Absent if it has no total.
+        shop_net_sale: Option<SignedDecimal<15, 6>>,
+        /// The ERP's invoices less its credit notes, with the invoices that it is still going to make.
+        erp_net_sale: Option<SignedDecimal<15, 6>>,
+        /// The order's payments less the money that has gone back to the customer. Absent if the
+        /// ERP's money could not be read.
+        shop_net_paid: Option<SignedDecimal<15, 6>>,
+        /// The money that the ERP has for the order, whoever has booked it. Absent if it could not
+        /// be read.
+        erp_net_paid: Option<SignedDecimal<15, 6>>,
+        /// The ERP's figures. Absent if it has no sale.
+        books: Option<Books>,
+        /// The goods.
+        lines: List<ComparedLine, 0, MAX_LINES>,
+        /// The payments and payouts that the service has booked, or is due to book. Only net paid
+        /// is compared, so one of these may have another amount in the ERP without being a
+        /// difference.
+        payments: List<ComparedPayment, 0, MAX_LINES>,
+        /// The payments and refunds that are left to staff, and that the ERP does not have yet.
+        /// They are no difference.
+        not_booked_yet: List<NotBookedYet, 0, MAX_LINES>,
+        /// The bookings that name no sale, and are counted in `erpNetPaid`.
+        unassigned: List<AttributedMoney, 0, MAX_LINES>,
+        /// The invoices that were posted, and that the ERP no longer has.
+        lost_invoices: List<Document, 0, MAX_LINES>,
+        /// Where the two differ.
+        differences: List<Difference, 0, MAX_LINES>,
+    }
+
+    /// The goods of one line, in the unit of the order.
+    pub struct ComparedLine {
+        /// The order's line, if it has that line and the line has an id.
+        line_id: Option<Text<1, 64>>,
+        /// The product's name or SKU.
+        name: Text<0, 1000>,
+        /// What the order has.
+        ordered: SignedDecimal<15, 6>,
+        /// What the order's refunds credit.
+        credited: SignedDecimal<15, 6>,
+        /// What the ERP has shipped, including replacements.
+        shipped: SignedDecimal<15, 6>,
+        /// What the ERP has received back.
+        returned: SignedDecimal<15, 6>,
+        /// What the ERP's open deliveries hold. Absent while it has not planned them.
+        open: Option<SignedDecimal<15, 6>>,
+    }
+
+    /// A payment or a payout that the service has booked in the ERP, or is due to book.
+    pub struct ComparedPayment {
+        /// A payment's reference, or else its id. For a payout, `refund` and the refund's id.
+        name: Text<1, 255>,
+        /// What the customer has paid, or has got back.
+        shop: SignedDecimal<15, 6>,
+        /// What the ERP has posted under that name.
+        erp: SignedDecimal<15, 6>,
+        /// Whether it belongs to the customer who gets the invoice, or has been moved there.
+        same_customer: bool,
+    }
+
+    /// A payment or a refund that staff have yet to book in the ERP.
+    pub struct NotBookedYet {
+        /// A payment's reference, or else its id. For a refund, `refund` and its id.
+        name: Text<1, 255>,
+        /// Above zero for a payment, and below zero for a refund.
+        amount: SignedDecimal<15, 6>,
+    }
+
+    /// A booking that is neither matched nor names a sale. It counts for the order because it is
+    /// booked on the order's customer, and has the amount of one of its payments or refunds.
+    pub struct AttributedMoney {
+        /// The ERP's number of the booking.
+        number: Text<0, 255>,
+        /// Above zero for money from the customer, and below zero for money to the customer.
+        amount: SignedDecimal<15, 6>,
+        /// The names of the customer's older orders that the booking fits as well.
+        also_fits: List<Text<0, 255>, 0, MAX_LINES>,
+    }
+
+    /// One way in which an order and its sale differ.
+    pub struct Difference {
+        /// In what they differ.
+        kind: DifferenceKind,
+        /// The name of the line, the payment, the shipment or the invoice.
+        name: Option<Text<0, 1000>>,
+        /// The order's quantity or amount. Absent for a difference in status.
+        shop: Option<SignedDecimal<15, 6>>,
+        /// The ERP's quantity or amount.
+        erp: Option<SignedDecimal<15, 6>>,
+    }
+}
+
+impl Comparison {
+    /// A comparison in which nothing is checked yet. It keeps what `last` remembers, for the case
+    /// that the sale lacks the section that would show it again.
+    pub(super) fn remembering(ledger: &Ledger, last: Option<&Comparison>) -> Comparison {
+        Comparison {
+            shop_net_sale: ledger.balance().net_sale(),
+            erp_net_sale: None,
+            shop_net_paid: None,
+            erp_net_paid: None,
+            books: None,
+            lines: Vec::new(),
+            payments: last.map_or_else(Vec::new, |last| last.payments.clone()),
+            not_booked_yet: Vec::new(),
+            unassigned: Vec::new(),
+            lost_invoices: last.map_or_else(Vec::new, |last| last.lost_invoices.clone()),
+            differences: Vec::new(),
+        }
+    }
+
+    /// Adds a difference in status, which has no figures.
+    pub(super) fn add_status(&mut self, kind: DifferenceKind) {
+        self.differences.push(Difference {
+            kind,
+            name: None,
+            shop: None,
+            erp: None,
+        });
+    }
+
+    /// Whether there is a difference of this kind.
+    #[must_use]
+    pub fn has(&self, kind: DifferenceKind) -> bool {
+        self.differences
+            .iter()
+            .any(|difference| difference.kind == kind)
+    }
+}
+
+impl Difference {
+    /// A difference between two quantities or amounts.
+    pub(super) fn between(
+        kind: DifferenceKind,
+        name: Option<&str>,
+        shop: Decimal,
+        erp: Decimal,
+    ) -> Difference {
+        Difference {
+            kind,
+            name: name.map(str::to_owned),
+            shop: Some(shop.normalize()),
+            erp: Some(erp.normalize()),
+        }
+    }
+
+    /// How much more the ERP has than the order.
+    #[must_use]
+    pub fn gap(&self) -> Decimal {
+        (self.erp.unwrap_or_default() - self.shop.unwrap_or_default()).normalize()
+    }
+}

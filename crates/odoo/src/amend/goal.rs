@@ -1,0 +1,156 @@
+//! What a sale is to become. No I/O.
+
+use connector::Failure;
+use connector::erp::line_taxes::restated;
+use connector::erp::{MessageType, Outgoing};
+use model::ledger::{Ledger, RefundEntry, Split, Stop, StoredLedger};
+use model::order::diff::{self, ChangedField, OrderChange};
+use model::order::{Order, OrderLine};
+use model::refund::Refund;
+use model::tolerance;
+use rust_decimal::Decimal;
+
+/// The ledger that a sale is to follow, and the message that triggers the change.
+///
+/// The ledger is that of this attempt, so it can be newer than the message. The ledger decides the
+/// values, and the message decides which parts of the sale may be changed.
+pub(super) struct Goal<'a> {
+    pub(super) message: &'a Outgoing,
+    pub(super) ledger: Ledger,
+    /// The ledger's order, with its taxes restated for an ERP.
+    pub(super) order: Order,
+    /// The order before an amendment, with its taxes restated too.
+    pub(super) previous: Option<Order>,
+}
+
+impl<'a> Goal<'a> {
+    pub(super) fn of(message: &'a Outgoing) -> Result<Goal<'a>, Failure> {
+        let ledger = match message.ledger.as_deref() {
+            Some(ledger) => ledger.clone(),
+            None => ledger_in_payload(message)?,
+        };
+
+        Ok(Goal {
+            message,
+            order: restated(ledger.order().clone()),
+            previous: message.content.previous.clone().map(restated),
+            ledger,
+        })
+    }
+
+    pub(super) fn is(&self, message_type: MessageType) -> bool {
+        self.message.message_type == message_type
+    }
+
+    /// Whether the message is about all lines. A refund is only about the goods that it names.
+    pub(super) fn covers_all_lines(&self) -> bool {
+        self.is(MessageType::OrderAmended) || self.is(MessageType::OrderReopened)
+    }
+
+    /// Whether the message reopens the order, and the order has not been cancelled again since.
+    pub(super) fn reopens(&self) -> bool {
+        self.is(MessageType::OrderReopened) && self.ledger.stop() != Some(Stop::Cancelled)
+    }
+
+    /// Whether an earlier attempt may have done a part of the work.
+    pub(super) fn is_retry(&self) -> bool {
+        self.message.number > 1
+    }
+
+    /// Whether an amendment leaves a line as it was. The line then keeps any price that staff have
+    /// given it in Odoo.
+    pub(super) fn keeps_price(&self, line: &OrderLine) -> bool {
+        self.earlier_versions_of(line).any(|old| {
+            old.qty == line.qty && old.unit_price == line.unit_price && old.total == line.total
+        })
+    }
+
+    /// Whether an amendment leaves the quantity of a line as it was.
+    pub(super) fn keeps_quantity(&self, line: &OrderLine) -> bool {
+        self.earlier_versions_of(line)
+            .any(|old| old.qty == line.qty)
+    }
+
+    /// A line as it was before an amendment. Several lines can fit, if they have no ids.
+    fn earlier_versions_of(&self, line: &OrderLine) -> impl Iterator<Item = &OrderLine> {
+        self.previous
+            .iter()
+            .flat_map(|previous| &previous.items)
+            .filter(|old| old.line_id == line.line_id && old.name == line.name)
+    }
+
+    /// What the message itself changes, apart from product codes.
+    pub(super) fn changes(&self) -> Vec<OrderChange> {
+        let content = &self.message.content;
+        let (Some(previous), Some(amended)) = (&content.previous, &content.order) else {
+            return Vec::new();
+        };
+
+        let mut changes = diff::between(previous, amended);
+        changes.retain(|change| change.field != ChangedField::Sku);
+        changes
+    }
+
+    /// Whether the message itself changes one of these fields.
+    pub(super) fn changes_any(&self, fields: &[ChangedField]) -> bool {
+        self.changes()
+            .iter()
+            .any(|change| fields.contains(&change.field))
+    }
+
+    /// The id of the refund that the message creates or withdraws.
+    pub(super) fn refund_id(&self) -> Option<&str> {
+        self.message.content.refund_id.as_deref()
+    }
+
+    /// The message's own refund, if the ledger has a credit for it.
+    pub(super) fn credited_refund(&self) -> Option<&RefundEntry> {
+        self.ledger
+            .refund(self.refund_id()?)
+            .filter(|refund| refund.credit().is_some())
+    }
+
+    /// Amounts this close count as equal.
+    pub(super) fn tolerance(&self) -> Decimal {
+        tolerance::booking(self.order.minor_unit())
+    }
+}
+
+/// The ledger as far as the message's payload tells it.
+fn ledger_in_payload(message: &Outgoing) -> Result<Ledger, Failure> {
+    let content = &message.content;
+    let mut stored = StoredLedger::new(message.order()?);
+
+    for credit in content.earlier_refunds.iter().flatten() {
+        stored.refunds.push(whole_credit(None, credit));
+    }
+    if message.message_type == MessageType::RefundCreated
+        && let Some(credit) = &content.refund
+    {
+        let id = content.refund_id.clone();
+        stored.refunds.push(whole_credit(id, credit));
+    }
+
+    if message.message_type == MessageType::OrderReopened {
+        stored.awaits_payment = content.held;
+    } else if content.releases_hold {
+        stored.awaits_payment = false;
+    }
+
+    Ok(Ledger::from_stored(stored))
+}
+
+/// A refund that repays nothing. A payload states only the credit of each refund.
+fn whole_credit(id: Option<String>, credit: &Refund) -> RefundEntry {
+    RefundEntry {
+        id,
+        refund: credit.clone(),
+        split: Split {
+            repaid: Decimal::ZERO,
+            waived: Decimal::ZERO,
+            items: credit.items.clone(),
+            returns: Vec::new(),
+            assumed_unshipped: Vec::new(),
+        },
+    }
+}

@@ -1,0 +1,88 @@
+//! Maps an order to the columns of a sale that do not belong to a line. No I/O.
+
+use connector::erp::Outgoing;
+use model::order::Order;
+
+use crate::api::Row;
+use crate::external_id::ExternalId;
+use crate::instructions::instructions;
+use crate::master_data::customer::Buyer;
+use crate::record::{SALE, html};
+
+/// The header columns of a sale. `pricelist` determines the currency; the default is the company's.
+///
+/// The order is destructured exhaustively, so that a new field forces a decision here.
+pub(super) fn columns(
+    id: &ExternalId,
+    message: &Outgoing,
+    order: &Order,
+    buyer: &Buyer,
+    pricelist: Option<i64>,
+) -> Row {
+    let Order {
+        external_order_id,
+        external_order_number,
+        placed_at,
+        // Mapped in `master_data::customer`.
+        customer_id: _,
+        customer: _,
+        channel: _,
+        billing_address: _,
+        shipping_address: _,
+        // Used for the lines and the comparison.
+        items: _,
+        currency: _,
+        prices_include_tax: _,
+        totals: _,
+        // Mapped by `instructions`.
+        note: _,
+        payment: _,
+        // Not sent: line totals are already discounted, and extensions are opaque.
+        discounts: _,
+        extensions: _,
+    } = order;
+
+    let order_number = external_order_number
+        .as_ref()
+        .or(external_order_id.as_ref())
+        .unwrap_or(&message.reference);
+    let placed_at = placed_at.or(message.content.occurred_at);
+
+    let mut row = vec![
+        ("id", id.to_string()),
+        ("partner_id/.id", buyer.customer.to_string()),
+    ];
+    if let Some(contact) = buyer.invoice_address {
+        row.push(("partner_invoice_id/.id", contact.to_string()));
+    }
+    if let Some(contact) = buyer.shipping_address {
+        row.push(("partner_shipping_id/.id", contact.to_string()));
+    }
+    row.push(("client_order_ref", order_number.clone()));
+    row.push(("origin", message.reference.clone()));
+    if let Some(time) = placed_at {
+        row.push(("date_order", time.format("%Y-%m-%d %H:%M:%S").to_string()));
+    }
+    if let Some(pricelist) = pricelist {
+        row.push(("pricelist_id/.id", pricelist.to_string()));
+    }
+
+    // Confirming overwrites the order date, so the log note repeats it.
+    let mut paragraphs = Vec::from_iter(instructions(order));
+    if let Some(time) = placed_at {
+        paragraphs.push(format!("Ordered at: {} UTC", time.format("%Y-%m-%d %H:%M")));
+    }
+    let log_note = paragraphs.join("\n");
+
+    // The sale's field `note` holds the company's terms, and is printed on the invoice. A log note is
+    // internal, and as part of the import it is written exactly once.
+    if !log_note.is_empty() {
+        row.extend([
+            ("message_ids/model", SALE.to_owned()),
+            ("message_ids/message_type", "comment".to_owned()),
+            ("message_ids/subtype_id/id", "mail.mt_note".to_owned()),
+            ("message_ids/body", html(&log_note)),
+        ]);
+    }
+    row
+}

@@ -1,0 +1,333 @@
+//! Finds or creates the contacts of an order: one customer per VAT number, or else per e-mail
+//! address, with a child contact for each further address.
+//!
+//! Existing contacts are reused and never changed. A new contact gets an external id that is derived
+//! from what identifies it, so concurrent first orders of one customer create one contact.
+
+use connector::Failure;
+use connector::erp::Outgoing;
+use connector::erp::text::{customer_name, non_blank, returning_customer, vat_number};
+use connector::http::nothing_changed;
+use model::json::Json;
+use model::order::{Address, Order};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::contact::{
+    ADDRESS_FIELDS, Family, STATE, address_columns, company_name, customer_columns, normalized,
+};
+use super::locale;
+use crate::api::{Api, Reply, Row, is_transient};
+use crate::external_id::ExternalId;
+use crate::failure::rejected_if_final;
+use crate::lookup::{is_named, name_in, names_of};
+use crate::options::EmailMatch;
+use crate::record::{CONTACT, ids};
+use crate::session::Session;
+
+/// After this many counted attempts (a few minutes by default), a crash is blamed on the VAT
+/// number.
+const CRASH_ATTEMPTS: i32 = 10;
+
+/// Fewer digits are a placeholder such as "n/a" or "0", which unrelated buyers share.
+const MIN_VAT_DIGITS: usize = 5;
+
+/// The ids of an order's contacts. For an order without an address, Odoo uses the customer's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Buyer {
+    pub(crate) customer: i64,
+    pub(crate) invoice_address: Option<i64>,
+    pub(crate) shipping_address: Option<i64>,
+}
+
+/// The contact that is an order's customer.
+struct MainContact {
+    id: i64,
+    /// Whether the service has created it, for this tenant.
+    is_ours: bool,
+}
+
+/// Finds or creates the customer and the addresses of an order. After a failure, the order itself has
+/// not been sent.
+pub(crate) async fn find_or_create(
+    session: &Session<'_>,
+    order: &Order,
+    message: &Outgoing,
+) -> Result<Buyer, Failure> {
+    // An order with only one address uses it for both purposes.
+    let billing = order.billing_address.as_ref();
+    let shipping = order.shipping_address.as_ref();
+    let (billing, shipping) = (billing.or(shipping), shipping.or(billing));
+
+    let own_id = external_id(session.tenant, order, &message.reference);
+    let customer = match find_customer(session, order, &own_id).await? {
+        Some(customer) => customer,
+        None => create_customer(&session.api, order, &own_id, billing, message).await?,
+    };
+    let Some((billing, shipping)) = billing.zip(shipping) else {
+        return Ok(Buyer {
+            customer: customer.id,
+            invoice_address: None,
+            shipping_address: None,
+        });
+    };
+
+    let domain = json!([["id", "child_of", customer.id]]);
+    let fields = [ADDRESS_FIELDS, &["state_id"]].concat();
+    let contacts = session.api.search(CONTACT, domain, &fields).await?;
+    let family = Family {
+        customer: customer.id,
+        contacts: &contacts,
+        order,
+    };
+
+    // An invoice or delivery contact would become the default for the staff's own sales.
+    let (invoice_type, shipping_type) = if customer.is_ours {
+        ("invoice", "delivery")
+    } else {
+        ("other", "other")
+    };
+    let invoice_address = address(session, &family, billing, invoice_type, message).await?;
+    let shipping_address = if family.columns(shipping) == family.columns(billing) {
+        invoice_address
+    } else {
+        address(session, &family, shipping, shipping_type, message).await?
+    };
+
+    Ok(Buyer {
+        customer: customer.id,
+        invoice_address: Some(invoice_address),
+        shipping_address: Some(shipping_address),
+    })
+}
+
+/// The external id for a new customer. The format must never change.
+fn external_id(tenant: &str, order: &Order, reference: &str) -> ExternalId {
+    if let Some(account) = returning_customer(order) {
+        // Customer ids are unique only within a channel.
+        let mut parts = vec![tenant, "customer", order.channel_or_empty(), account];
+        if let Some(number) = vat_number(order) {
+            parts.extend(["vat", number]);
+        }
+        return ExternalId::of(&parts);
+    }
+
+    if let Some(number) = vat_key(order) {
+        return ExternalId::of(&[tenant, "vat", &number]);
+    }
+    if let Some(email) = email(order) {
+        let company = company_name(order).unwrap_or_default();
+        return ExternalId::of(&[tenant, "email", &digest([email.as_str(), company.as_str()])]);
+    }
+    ExternalId::of(&[tenant, "guest", reference])
+}
+
+/// The customer that Odoo has already. Of several, this takes the one with `own_id`, or else the
+/// oldest.
+async fn find_customer(
+    session: &Session<'_>,
+    order: &Order,
+    own_id: &ExternalId,
+) -> Result<Option<MainContact>, Failure> {
+    let (candidates, accepts_any) = if let Some(number) = vat_key(order) {
+        (with_vat_number(&session.api, &number).await?, true)
+    } else if let Some(email) = email(order) {
+        let accepts_any = session.options.match_email == EmailMatch::All;
+        (with_email(&session.api, order, &email).await?, accepts_any)
+    } else {
+        return Ok(None);
+    };
+
+    let names = names_of(session, CONTACT, &candidates).await?;
+    let customer = candidates
+        .into_iter()
+        .map(|id| MainContact {
+            id,
+            is_ours: ExternalId::is_of_tenant(name_in(&names, id), session.tenant),
+        })
+        .filter(|contact| accepts_any || contact.is_ours)
+        .min_by_key(|contact| (!is_named(&names, contact.id, own_id), contact.id));
+    Ok(customer)
+}
+
+/// The ids of the customers with this VAT number.
+async fn with_vat_number(api: &Api, number: &str) -> Result<Vec<i64>, Failure> {
+    // Odoo stores some numbers with punctuation.
+    let pattern: String = number
+        .chars()
+        .flat_map(|character| [character, '%'])
+        .collect();
+    let domain = json!([
+        ["vat", "=ilike", pattern],
+        "|",
+        ["parent_id", "=", false],
+        ["is_company", "=", true]
+    ]);
+
+    let mut rows = api.search(CONTACT, domain, &["vat"]).await?;
+    rows.retain(|row| row.text("vat").is_some_and(|vat| compact(vat) == number));
+    Ok(ids(&rows))
+}
+
+/// The ids of the customers with this e-mail address who can be the order's buyer.
+async fn with_email(api: &Api, order: &Order, email: &str) -> Result<Vec<i64>, Failure> {
+    let domain = json!([["email_normalized", "=", email], ["parent_id", "=", false]]);
+    let mut rows = api.search(CONTACT, domain, &["name", "is_company"]).await?;
+
+    // A private order must not be invoiced to the buyer's company, nor the reverse.
+    let is_company = company_name(order).is_some();
+    let has_company_flag = !rows.is_empty() && api.keeps_company_flag().await?;
+    if has_company_flag {
+        rows.retain(|row| row.get("is_company").and_then(Json::as_bool) == Some(is_company));
+    }
+    if is_company || !has_company_flag {
+        let name = normalized(&customer_name(order));
+        rows.retain(|row| row.text("name").is_some_and(|own| normalized(own) == name));
+    }
+    Ok(ids(&rows))
+}
+
+async fn create_customer(
+    api: &Api,
+    order: &Order,
+    id: &ExternalId,
+    address: Option<&Address>,
+    message: &Outgoing,
+) -> Result<MainContact, Failure> {
+    let mut row = customer_columns(order, id, address);
+    if let Some(address) = address {
+        row = with_state(api, row, address).await?;
+    }
+    if let Some(code) = locale::language(api, order).await? {
+        row.push(("lang", code));
+    }
+
+    let id = import_contact(api, row, message).await?;
+    Ok(MainContact { id, is_ours: true })
+}
+
+/// The id of the contact that has this address. It is created if the customer has none.
+async fn address(
+    session: &Session<'_>,
+    family: &Family<'_>,
+    address: &Address,
+    contact_type: &str,
+    message: &Outgoing,
+) -> Result<i64, Failure> {
+    let api = &session.api;
+
+    // Version 0.2 had no states. Its contacts, and every external id, have the region as a street
+    // line.
+    let without_state = family.columns(address);
+    let mut columns = with_state(api, without_state.clone(), address).await?;
+    if let Some(id) = family
+        .find(&columns)
+        .or_else(|| family.find(&without_state))
+    {
+        return Ok(id);
+    }
+
+    if let Some(code) = locale::language(api, family.order).await? {
+        columns.push(("lang", code));
+    }
+    let parent = family.customer.to_string();
+    let row_with_id = |parts: &[&str]| {
+        let mut row = vec![
+            ("id", ExternalId::of(parts).to_string()),
+            ("parent_id/.id", parent.clone()),
+            ("type", contact_type.to_owned()),
+        ];
+        row.extend(columns.iter().cloned());
+        row
+    };
+
+    let content = digest(without_state.iter().flat_map(|(name, text)| [*name, text]));
+    let row = row_with_id(&[session.tenant, "address", &parent, &content]);
+    let id = import_contact(api, row, message).await?;
+    let is_new = !ids(family.contacts).contains(&id);
+    if is_new {
+        return Ok(id);
+    }
+
+    // Staff have edited the contact with that external id, so it no longer is the order's address.
+    let reference = &message.reference;
+    let row = row_with_id(&[session.tenant, "address", &parent, &content, reference]);
+    import_contact(api, row, message).await
+}
+
+/// Moves the region from a contact's street lines to its state, if Odoo has that state.
+async fn with_state(api: &Api, mut row: Row, address: &Address) -> Result<Row, Failure> {
+    let Some(state) = locale::state_of(api, address).await? else {
+        return Ok(row);
+    };
+
+    let with_region = address_columns(address);
+    let without_region = address_columns(&Address {
+        region: None,
+        ..address.clone()
+    });
+    row.retain(|cell| !with_region.contains(cell));
+    row.extend(without_region);
+    row.push((STATE, state.to_string()));
+    Ok(row)
+}
+
+/// Creates a contact unless its external id exists, and returns its id.
+async fn import_contact(api: &Api, mut row: Row, message: &Outgoing) -> Result<i64, Failure> {
+    let mut reply = import_once(api, &row).await;
+
+    // An invalid VAT number must not fail the order, so retry without the number, which is also in
+    // the contact's notes. A transient error says nothing about the number.
+    let may_be_invalid = match &reply {
+        Ok(Reply::Rejected(text)) => !is_transient(text),
+        Err(Failure::Crashed(_)) => message.counted_attempts >= CRASH_ATTEMPTS,
+        _ => false,
+    };
+    let has_vat_number = row.iter().any(|(column, _)| *column == "vat");
+    if may_be_invalid && has_vat_number {
+        row.retain(|(column, _)| *column != "vat");
+        reply = import_once(api, &row).await;
+    }
+
+    match reply? {
+        done @ Reply::Done(_) => done.imported_id().ok_or_else(|| {
+            Failure::NotDelivered("the ERP did not return the customer's id".to_owned())
+        }),
+        Reply::Rejected(text) => Err(rejected_if_final(
+            message,
+            format!("the ERP rejected the customer: {text}"),
+        )),
+    }
+}
+
+/// Whatever has become of the contact, the order has not been sent, so no outcome is unknown.
+async fn import_once(api: &Api, row: &Row) -> Result<Reply, Failure> {
+    api.load(CONTACT, std::slice::from_ref(row))
+        .await
+        .map_err(nothing_changed)
+}
+
+fn compact(vat_number: &str) -> String {
+    vat_number
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .map(|character| character.to_ascii_uppercase())
+        .collect()
+}
+
+/// The buyer's VAT number without punctuation, if it can identify a company.
+fn vat_key(order: &Order) -> Option<String> {
+    vat_number(order)
+        .map(compact)
+        .filter(|number| number.chars().filter(char::is_ascii_digit).count() >= MIN_VAT_DIGITS)
+}
+
+fn email(order: &Order) -> Option<String> {
+    non_blank(order.customer.as_ref()?.email.as_deref()?).map(normalized)
+}
+
+/// Keeps personal data out of external ids, which outlive an anonymised contact.
+fn digest<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
+    let text: String = parts.into_iter().flat_map(|part| [part, "\n"]).collect();
+    hex::encode(&Sha256::digest(text)[..16])
+}

@@ -1,0 +1,71 @@
+//! The language and the state of a contact. Odoo accepts only those that it has.
+
+use connector::Failure;
+use connector::erp::text::non_blank;
+use connector::erp::value;
+use model::order::{Address, Order};
+use serde_json::json;
+
+use crate::api::Api;
+
+/// The code of the active language for the order's locale.
+pub(super) async fn language(api: &Api, order: &Order) -> Result<Option<String>, Failure> {
+    let customer = order.customer.as_ref();
+    let Some(locale) = customer.and_then(|customer| customer.locale.as_ref()) else {
+        return Ok(None);
+    };
+
+    let active = api.search("res.lang", json!([]), &["code"]).await?;
+    let codes: Vec<&str> = active.iter().filter_map(|row| row.text("code")).collect();
+    Ok(closest(locale, &codes).map(str::to_owned))
+}
+
+/// The id of the state that an address names, by its name or its code.
+pub(super) async fn state_of(api: &Api, address: &Address) -> Result<Option<i64>, Failure> {
+    let region = address.region.as_deref().and_then(non_blank);
+    let Some((region, country)) = region.zip(address.country.as_ref()) else {
+        return Ok(None);
+    };
+
+    let domain = json!([["country_id.code", "=", country]]);
+    let states = api
+        .search("res.country.state", domain, &["code", "name"])
+        .await?;
+
+    // The shop or Odoo may write `DE-BY` for `BY`.
+    let prefix = format!("{country}-");
+    let key = |text: &str| text.trim_start_matches(&prefix).to_lowercase();
+    let state = states.iter().find(|state| {
+        ["code", "name"]
+            .iter()
+            .any(|field| state.text(field).map(key) == Some(key(region)))
+    });
+    Ok(state.and_then(|state| value::id(state, &["id"])))
+}
+
+/// The locale itself, else the main variant of its language, else any.
+fn closest<'a>(locale: &str, codes: &[&'a str]) -> Option<&'a str> {
+    let locale = locale.replace('-', "_").to_lowercase();
+    let language = locale.split('_').next()?;
+    let main = format!("{language}_{language}");
+    let variants = codes
+        .iter()
+        .copied()
+        .filter(|code| code.split(['_', '@']).next() == Some(language));
+    variants.min_by_key(|code| {
+        (
+            !code.eq_ignore_ascii_case(&locale),
+            !code.eq_ignore_ascii_case(&main),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_locale_gets_the_closest_active_language() {
+        let found = ["de-CH", "de-AT", "en", "fr-FR"]
+            .map(|locale| super::closest(locale, &["de_CH", "de_DE", "en_US"]));
+        assert_eq!(found, [Some("de_CH"), Some("de_DE"), Some("en_US"), None]);
+    }
+}

@@ -1,0 +1,150 @@
+//! Every field that the connector uses, so that `erp check` finds one that a version or an add-on
+//! has removed. Not listed are those that all models have, and those that the code first asks for.
+
+use connector::Failure;
+use serde_json::json;
+
+use crate::api::Api;
+use crate::record::SALE;
+
+/// Models, each with the names that its fields have in Odoo 19.
+type Fields = &'static [(&'static str, &'static str)];
+
+const REQUIRED: Fields = &[
+    ("account.account", "account_type"),
+    ("account.fiscal.position", "tax_ids"),
+    ("account.journal", "outbound_payment_method_line_ids type"),
+    (
+        "account.move",
+        "amount_residual amount_total amount_untaxed commercial_partner_id currency_id date fiscal_position_id invoice_date \
+         invoice_line_ids invoice_origin journal_id line_ids move_type name narration partner_id payment_state \
+         posted_before ref reversed_entry_id sale_order_count sequence_number state",
+    ),
+    (
+        "account.move.line",
+        "account_id account_type amount_currency amount_residual amount_residual_currency balance \
+         credit currency_id date debit discount display_type journal_id matched_credit_ids \
+         matched_debit_ids move_id name parent_state partner_id payment_id price_total price_unit \
+         product_id quantity reconciled ref sale_line_ids statement_line_id tax_ids",
+    ),
+    (
+        "account.partial.reconcile",
+        "credit_amount_currency credit_move_id debit_amount_currency debit_move_id",
+    ),
+    (
+        "account.payment",
+        "amount amount_company_currency_signed currency_id date invoice_ids journal_id memo \
+         move_id name partner_id partner_type payment_type state",
+    ),
+    (
+        "account.tax",
+        "amount amount_type name price_include type_tax_use",
+    ),
+    ("mail.message", "body message_type model res_id subtype_id"),
+    ("product.pricelist", "currency_id name"),
+    (
+        "product.product",
+        "default_code invoice_policy is_storable name outgoing_qty qty_available sale_ok taxes_id type uom_id \
+         virtual_available",
+    ),
+    (
+        "res.company",
+        "account_sale_tax_id country_code currency_id name tax_calculation_rounding_method",
+    ),
+    ("res.country", "code"),
+    ("res.country.state", "code country_id name"),
+    ("res.currency", "decimal_places"),
+    ("res.lang", "code"),
+    (
+        "res.partner",
+        "city comment commercial_partner_id country_code country_id email email_normalized is_company lang \
+         name parent_id phone ref state_id street street2 type vat zip",
+    ),
+    (
+        "sale.advance.payment.inv",
+        "advance_payment_method sale_order_ids",
+    ),
+    (
+        "sale.order",
+        "amount_total amount_untaxed client_order_ref company_id currency_id currency_rate date_order delivery_status \
+         fiscal_position_id invoice_ids invoice_status locked message_ids name order_line origin partner_id \
+         partner_invoice_id partner_shipping_id picking_ids pricelist_id state",
+    ),
+    (
+        "sale.order.line",
+        "discount display_type is_downpayment move_ids name order_id price_total price_unit product_id \
+         product_type product_uom_id product_uom_qty qty_delivered qty_invoiced qty_to_invoice state tax_ids \
+         technical_price_unit",
+    ),
+    ("stock.location", "usage"),
+    (
+        "stock.move",
+        "location_dest_usage location_final_id location_id location_usage move_dest_ids move_orig_ids \
+         origin_returned_move_id picking_id product_id product_uom_qty quantity sale_line_id state",
+    ),
+    (
+        "stock.picking",
+        "date_done location_dest_id location_id name note partner_id picking_type_code printed sale_id state",
+    ),
+    ("uom.uom", "factor parent_path"),
+];
+
+const OF_CARRIERS: Fields = &[
+    ("delivery.carrier", "name"),
+    (
+        "stock.picking",
+        "carrier_id carrier_tracking_ref carrier_tracking_url",
+    ),
+];
+
+const OF_KITS: Fields = &[
+    (
+        "mrp.bom",
+        "product_id product_qty product_tmpl_id sequence type",
+    ),
+    (
+        "mrp.bom.line",
+        "bom_id bom_product_template_attribute_value_ids child_bom_id product_id product_qty",
+    ),
+    ("product.template", "product_variant_ids"),
+    (
+        "product.template.attribute.value",
+        "ptav_product_variant_ids",
+    ),
+];
+
+/// The model and field that show an optional app, and the fields that are then used.
+const OPTIONAL: [(&str, &str, Fields); 2] = [
+    (SALE, "carrier_id", OF_CARRIERS),
+    ("product.product", "is_kits", OF_KITS),
+];
+
+/// Fails with the fields that Odoo lacks, or hides from the API user.
+pub(super) async fn check(api: &Api) -> Result<(), Failure> {
+    let mut used = REQUIRED.to_vec();
+    for (model, field, fields) in OPTIONAL {
+        if api.field(model, field).await?.is_some() {
+            used.extend(fields);
+        }
+    }
+
+    let mut missing = Vec::new();
+    for (model, fields) in used {
+        let names = api.own_names(model, fields.split(' ').collect()).await?;
+        let query = json!({"allfields": names, "attributes": ["type"]});
+        let reply = api.call_read_only(model, "fields_get", &query).await?;
+        let present = reply.done(model)?;
+
+        let absent = names.iter().filter(|name| present.get(name).is_none());
+        missing.extend(absent.map(|name| format!("{model}.{name}")));
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    Err(Failure::Misconfigured(format!(
+        "{} lacks fields that the service uses, or hides them from the API user: {}",
+        api.version().await?,
+        missing.join(", ")
+    )))
+}

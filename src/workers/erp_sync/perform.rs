@@ -1,0 +1,333 @@
+//! Carries out the plan for one sale. Most actions become commands, under keys that are derived
+//! from the change, so that a repeated poll has no effect.
+
+use model::ledger::{LedgerEvent, Returns};
+use model::order::id::ORDER_ID;
+use model::sale::Sale;
+use sha2::{Digest, Sha256};
+
+use super::check::Ours;
+use super::plan::{self, Action};
+use super::reading_list::Reason;
+use crate::body::Body;
+use crate::commands::cancelled_at_erp::CancelledAtErp;
+use crate::commands::create_shipment::CreateShipment;
+use crate::commands::fulfil_order::FulfilOrder;
+use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
+use crate::commands::{Command, CommandRequest, Service};
+use crate::db::{self, Db, DbError, Pools, Timestamp};
+use crate::id::OrderId;
+use crate::idempotency::key::IdempotencyKey;
+use crate::idempotency::response::Outcome;
+use crate::issues::{Issue, IssueCode};
+use crate::order::Update;
+use crate::problem::{Code, Problem};
+use crate::store::api_key::internal;
+use crate::store::connection::Connection;
+use crate::store::order::{self, OrderRow};
+use crate::store::shipment::{Shipment, Tracking};
+
+/// The client id of the poll's commands.
+pub(super) const CLIENT: &str = "erp/poll";
+
+/// The scopes of that client.
+pub(super) const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope];
+
+/// Brings the orders of one tenant into line with their sales.
+pub(super) struct Performer<'a> {
+    pub(super) pools: &'a Pools,
+    pub(super) service: &'a Service,
+    pub(super) erp: &'a Connection,
+}
+
+/// What the ERP has said about one order.
+pub(super) struct SaleRead<'a> {
+    pub(super) reference: &'a str,
+    /// `None` if the ERP does not show the sale.
+    pub(super) sale: Option<&'a Sale>,
+    /// When the sale was requested.
+    pub(super) read_at: Timestamp,
+    pub(super) reason: Reason,
+}
+
+/// Whether a read has told us all that there is to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    /// The sale was compared with the order as it is now.
+    Compared,
+    /// The order has open messages, or has changed since the read.
+    Inconclusive,
+}
+
+impl Performer<'_> {
+    /// Performs the plan for a sale, and stores how the sale compares with its order.
+    pub(super) async fn sync(&self, read: SaleRead<'_>) -> Result<Finding, Problem> {
+        let Some(ours) = self.load(&read).await? else {
+            return Ok(Finding::Inconclusive);
+        };
+
+        let (actions, comparison) = match read.sale {
+            Some(sale) => {
+                let actions = plan::plan(sale, &ours.facts);
+                let comparison = plan::comparison(&actions).cloned();
+                (actions, comparison)
+            }
+            // Without a check, nothing would ever end the issue about a missing sale.
+            None if ours.check.is_none() => return Ok(Finding::Inconclusive),
+            None => (Vec::new(), ours.without_sale(self.erp)),
+        };
+
+        let mut raised = Vec::new();
+        for action in actions {
+            let issue = Box::pin(self.perform(&ours, action, read.reason)).await?;
+            raised.extend(issue);
+        }
+
+        let was_compared = comparison.is_some();
+        let order_id = ours.row.order_id.clone();
+        let version = ours.row.version;
+
+        if !raised.is_empty() || !ours.is_known(comparison.as_ref()) {
+            let erp = self.erp.clone();
+            let retention = self.service.retention;
+            self.write(move |db| ours.store(db, &erp, raised, comparison, retention))
+                .await?;
+        }
+
+        if !was_compared {
+            return Ok(Finding::Inconclusive);
+        }
+
+        let current = self.find_order(order_id).await?;
+        if current.is_some_and(|order| order.version == version) {
+            Ok(Finding::Compared)
+        } else {
+            Ok(Finding::Inconclusive)
+        }
+    }
+
+    async fn load(&self, read: &SaleRead<'_>) -> Result<Option<Box<Ours>>, Problem> {
+        let erp = self.erp.clone();
+        let reference = read.reference.to_owned();
+        let read_at = read.read_at;
+        let sale = read.sale.cloned();
+
+        self.read(move |db| {
+            let ours = Ours::load(db, &erp, &reference, sale.as_ref(), read_at)?;
+            Ok(ours.map(Box::new))
+        })
+        .await
+    }
+
+    async fn find_order(&self, order_id: OrderId) -> Result<Option<OrderRow>, Problem> {
+        let tenant_id = self.erp.tenant_id.clone();
+        self.read(move |db| order::find(db, &tenant_id, &order_id))
+            .await
+    }
+
+    /// Returns the issue that the action is or leads to.
+    async fn perform(
+        &self,
+        ours: &Ours,
+        action: Action,
+        reason: Reason,
+    ) -> Result<Option<Issue>, Problem> {
+        let order = &ours.row;
+        let order_id = &order.order_id;
+
+        match action {
+            Action::Raise(issue) if issue.subject.is_empty() => {
+                Ok(Some(issue.subject(&reopening_suffix(order))))
+            }
+            Action::Raise(issue) => Ok(Some(issue)),
+            Action::Compare(_) => Ok(None),
+            Action::Cancel => {
+                let name = format!("{order_id}:cancelled{}", reopening_suffix(order));
+                self.submit::<CancelledAtErp>(&name, about_order(order_id))
+                    .await?;
+                Ok(None)
+            }
+            Action::Fulfil => {
+                let name = format!("{order_id}:fulfilled-{}", order.version);
+                self.submit::<FulfilOrder>(&name, about_order(order_id))
+                    .await?;
+                Ok(None)
+            }
+            Action::Return(returns) => {
+                self.record_returns(order_id.clone(), returns).await?;
+                Ok(None)
+            }
+            Action::Ship(shipment) => {
+                let request = with_body(&shipment.to_json());
+                let number = shipment.external_shipment_id;
+                let name = format!("{order_id}:{number}");
+
+                let rejection = self.submit::<CreateShipment>(&name, request).await?;
+                Ok(rejection.map(|rejection| not_recorded(&number, &rejection)))
+            }
+            Action::Track(number, tracking) => {
+                let rejection = self.track(ours, &number, &tracking, reason).await?;
+                Ok(rejection.map(|rejection| not_recorded(&number, &rejection)))
+            }
+        }
+    }
+
+    /// The returned quantities are totals and cause no message, so they need no idempotency key.
+    async fn record_returns(&self, order_id: OrderId, returns: Returns) -> Result<(), Problem> {
+        let tenant_id = self.erp.tenant_id.clone();
+
+        self.write(move |db| {
+            db.transaction(db::LOCK_WAIT, |db| {
+                let Some(order) = order::lock(db, &tenant_id, &order_id)? else {
+                    return Ok(());
+                };
+
+                let now = db.now()?;
+                let event = LedgerEvent::Returned(returns);
+                match Update::if_current(db, &tenant_id, &order, event)? {
+                    Some(update) => update.save(db, now),
+                    None => Ok(()),
+                }
+            })
+        })
+        .await
+    }
+
+    /// Replaces the tracking data of the shipment with this `externalShipmentId`. Returns the
+    /// reason of a rejection.
+    async fn track(
+        &self,
+        ours: &Ours,
+        number: &str,
+        tracking: &Tracking,
+        reason: Reason,
+    ) -> Result<Option<String>, Problem> {
+        let mut shipments = ours.shipments.iter();
+        let Some(known) = shipments.find(|known| known.external_shipment_id == number) else {
+            return Ok(None);
+        };
+
+        // A client may have corrected the tracking number. Only a new change of the ERP's shipment
+        // overrules that correction.
+        let before: Shipment = order::read(&known.document).map_err(|error| error.problem(""))?;
+        if before.tracking_number.is_some() && reason != Reason::Goods {
+            return Ok(None);
+        }
+
+        // The time of the last change gives a new key to a tracking number that was reverted.
+        let changed = known.updated_at.and_utc().timestamp_micros();
+        let name = format!("{}:{number}:{changed}", known.order_id);
+        let request = CommandRequest {
+            parameters: vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())],
+            ..with_body(&tracking.to_json())
+        };
+        self.submit::<PutShipment>(&name, request).await
+    }
+
+    /// Submits a command under a [derived key](derived_key). Returns the reason of a rejection,
+    /// which holds up nothing. A key in progress fails the poll, and the next poll tries again.
+    async fn submit<C: Command + Clone>(
+        &self,
+        name: &str,
+        request: CommandRequest,
+    ) -> Result<Option<String>, Problem> {
+        let tenant_id = self.erp.tenant_id.clone();
+        let principal = self
+            .write(move |db| internal::of_client(db, &tenant_id, CLIENT, SCOPES))
+            .await?;
+
+        let key = derived_key(name, &request.body)?;
+        let request = CommandRequest {
+            trace_id: uuid::Uuid::new_v4().simple().to_string(),
+            ..request
+        };
+
+        let rejection = match self.service.submit::<C>(&principal, &key, request).await? {
+            // A command that had succeeded would not be planned again.
+            Outcome::Expired(_) => return Ok(Some("It was rejected earlier.".to_owned())),
+            Outcome::Replay { response, .. } => response.rejection(),
+            outcome => {
+                let rejection = outcome.into_stored_response()?.rejection();
+                if let Some(rejection) = &rejection {
+                    log::warn!(
+                        tenant = self.erp.tenant_id.as_str(),
+                        command = C::SPEC.name,
+                        key:%,
+                        detail:% = rejection.detail;
+                        "a change in the ERP was rejected"
+                    );
+                }
+                rejection
+            }
+        };
+
+        match rejection {
+            // Another process has recorded the shipment.
+            Some(rejection) if rejection.code == Code::DuplicateShipment => Ok(None),
+            Some(rejection) => Ok(Some(rejection.detail)),
+            None => Ok(None),
+        }
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let result = self.pools.reads.run(query).await;
+        result.map_err(|error| error.problem(""))
+    }
+
+    async fn write<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let result = self.pools.writes.run(change).await;
+        result.map_err(|error| error.problem(""))
+    }
+}
+
+/// The key `name:digest`, such as `ord_…:WH/OUT/00017:9f86d081`. Its format must never change.
+fn derived_key(name: &str, body: &[u8]) -> Result<IdempotencyKey, Problem> {
+    let digest = Sha256::new()
+        .chain_update(name)
+        .chain_update(body)
+        .finalize();
+    let readable_name: String = name
+        .chars()
+        .filter(char::is_ascii_graphic)
+        .take(200)
+        .collect();
+
+    let key = format!("{readable_name}:{}", hex::encode(&digest[..4]));
+    IdempotencyKey::from_headers(&[key.as_bytes()])
+}
+
+/// What happens again after an order was reopened needs a new key, and is a new issue. This text
+/// makes it new, and is empty for an order that was never reopened.
+fn reopening_suffix(order: &OrderRow) -> String {
+    match order.reopened_version {
+        Some(version) => format!("-{version}"),
+        None => String::new(),
+    }
+}
+
+fn not_recorded(shipment_number: &str, rejection: &str) -> Issue {
+    Issue::new(IssueCode::ParcelNotRecorded)
+        .subject(shipment_number)
+        .value(shipment_number)
+        .detail(rejection)
+}
+
+fn about_order(order_id: &OrderId) -> CommandRequest {
+    CommandRequest {
+        parameters: vec![(ORDER_ID.to_owned(), order_id.to_string())],
+        ..CommandRequest::default()
+    }
+}
+
+fn with_body(body: &impl ToString) -> CommandRequest {
+    CommandRequest {
+        body: body.to_string().into(),
+        ..CommandRequest::default()
+    }
+}

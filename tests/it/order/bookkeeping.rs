@@ -1,0 +1,477 @@
+//! What the service does about an order's books: its requests, its issues, and `erp reconcile`.
+//!
+//! The tests write each [`Sale`] themselves, and end the messages by hand. `connectors` tests how
+//! Odoo's records become a sale.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use model::ledger::DocumentKind;
+use model::sale::{
+    DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin, MoneyStatus, NextInvoice,
+    OpenItem, Sale, SaleBooks, SaleDocument, SaleMoney, UnassignedMoney,
+};
+use order_service::connectors::{Failure, Gateway, MessageType, Outgoing, Receipt, Verification};
+use order_service::db::{Db, Pool, Timestamp};
+use order_service::idempotency::Retention;
+use order_service::issues;
+use order_service::outbox::State;
+use order_service::store::connection::{self, Destination};
+use order_service::store::shop::OrderKey;
+use order_service::workers::erp_sync::check::Ours;
+use order_service::workers::erp_sync::plan;
+use order_service::workers::reconcile::{Event, Reconciler};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::desk::repairs::Operator;
+use support::checks::{exported, open_sale, posted_invoice};
+use support::relay::relay_config;
+use support::world::{TENANT, World, on_both_databases, on_either_database};
+
+const BOOKKEEPING: &str = "order.settled";
+const INVOICE_AND_PAY_OUT: &str = r#"{"bookkeeping":{"invoice":"paid","payOutRefunds":true}}"#;
+
+/// An order of three mugs for 30.00 EUR, which is paid by card.
+struct PaidOrder<'a> {
+    world: &'a World,
+    id: String,
+}
+
+impl<'a> PaidOrder<'a> {
+    async fn new(world: &'a World) -> PaidOrder<'a> {
+        let [id] = exported(world, ["Ada"]).await;
+        PaidOrder::pay(world, id).await
+    }
+
+    async fn with_bookkeeping(world: &'a World) -> PaidOrder<'a> {
+        let order = PaidOrder::new(world).await;
+        let update = format!("UPDATE connections SET options = '{INVOICE_AND_PAY_OUT}'");
+        world.database().execute(&update);
+        order
+    }
+
+    async fn pay(world: &'a World, id: String) -> PaidOrder<'a> {
+        let order = PaidOrder { world, id };
+        let payment =
+            json!({"amount": 30, "currency": "EUR", "method": "card", "reference": "pi_1"});
+        order.record("/v1/payments", payment).await;
+        order
+    }
+
+    /// Refunds 10.00 EUR, and returns our id of the refund.
+    async fn refund(&self) -> String {
+        let refund = json!({"amount": 10, "currency": "EUR", "externalRefundId": "7"});
+        let created = self.record("/v1/refunds", refund).await;
+        created["refundId"].as_str().expect("an id").to_owned()
+    }
+
+    /// Submits a command about the order, and lets its message arrive.
+    async fn record(&self, path: &str, mut body: Value) -> Value {
+        body["orderId"] = json!(self.id);
+        let scopes = ["payments:write", "shipments:write"];
+        let client = self.world.caller(TENANT, "bank", &scopes);
+        let created = client.post(path, &self.id, &body).await.expect(201).json();
+
+        self.end_messages("delivered");
+        created
+    }
+
+    fn end_messages(&self, state: &str) {
+        let update = format!("UPDATE outbox SET state = '{state}' WHERE state = 'waiting'");
+        self.world.database().execute(&update);
+    }
+
+    /// The states of the messages of this kind, oldest first.
+    fn messages(&self, kind: &str) -> Vec<Value> {
+        let query = format!("SELECT state FROM outbox WHERE kind = '{kind}' ORDER BY message_id");
+        let rows = self.world.rows(&query);
+        rows.iter().map(|row| row["state"].clone()).collect()
+    }
+
+    /// A sale that agrees with the order: it is invoiced, and has the payment.
+    fn sale(&self) -> Sale {
+        let books = SaleBooks {
+            total: 30.into(),
+            documents: vec![posted_invoice("INV/1", 30.into())],
+            next_invoice: Some(NextInvoice::default()),
+            ..SaleBooks::default()
+        };
+        let name = "pi_1".to_owned();
+        let money = SaleMoney {
+            bookings: vec![booking(MoneyOrigin::Payment { name }, 30)],
+            ..SaleMoney::default()
+        };
+
+        Sale {
+            books: Some(books),
+            money: Some(money),
+            ..open_sale(&self.id)
+        }
+    }
+
+    /// That sale with the posted credit note of a refund.
+    fn credited_sale(&self, refund_id: &str) -> Sale {
+        let mut sale = self.sale();
+        books(&mut sale).documents.push(SaleDocument {
+            kind: DocumentKind::CreditNote,
+            origin: DocumentOrigin::Refund {
+                refund_id: refund_id.to_owned(),
+                revision: None,
+            },
+            ..posted_invoice("RINV/1", 10.into())
+        });
+        sale
+    }
+
+    /// That sale before its invoice.
+    fn uninvoiced_sale(&self) -> Sale {
+        let mut sale = self.sale();
+        let books = books(&mut sale);
+        books.documents.clear();
+        books.to_invoice = 30.into();
+        books.next_invoice = Some(NextInvoice {
+            total: 30.into(),
+            has_lines: true,
+            leaves_out: None,
+        });
+        sale
+    }
+
+    fn check(&self, sale: &Sale) -> String {
+        self.check_with(Some(sale))
+    }
+
+    /// Compares the order as the poll does. Returns its verdict, and the codes of its open issues.
+    fn check_with(&self, sale: Option<&Sale>) -> String {
+        let (db, ours) = &mut self.load(sale);
+        let erp = connection::find(db, TENANT, Destination::Erp).expect("the database works");
+        let erp = erp.expect("the tenant has an ERP");
+
+        let comparison = match sale {
+            Some(sale) => plan::comparison(&plan::plan(sale, &ours.facts)).cloned(),
+            None => ours.without_sale(&erp),
+        };
+        if !ours.is_known(comparison.as_ref()) {
+            let retention = Retention {
+                response_ttl: Duration::from_hours(1),
+                key_retention: Duration::from_hours(1),
+            };
+            ours.store(db, &erp, Vec::new(), comparison, retention)
+                .expect("the database works");
+        }
+
+        let id = &self.id;
+        let rows = self.world.rows(&format!(
+            "SELECT verdict AS word FROM order_checks WHERE order_id = '{id}' UNION ALL \
+             SELECT code FROM issues WHERE state = 'open' AND external_order_id = '{id}'"
+        ));
+        let words: Vec<&str> = rows.iter().filter_map(|row| row["word"].as_str()).collect();
+        words.join(" ")
+    }
+
+    fn load(&self, sale: Option<&Sale>) -> (Db, Ours) {
+        let config = relay_config(self.world.database(), &[]);
+        let mut db = Db::open(&config.database).expect("the database opens");
+        let erp = connection::find(&mut db, TENANT, Destination::Erp).expect("the database works");
+        let now = db.now().expect("it has a clock");
+
+        let ours = Ours::load(&mut db, &erp.expect("it has an ERP"), &self.id, sale, now);
+        (db, ours.expect("the database works").expect("it exists"))
+    }
+
+    #[track_caller]
+    fn assert_issue_says(&self, parts: &[&str]) {
+        let (db, ours) = &mut self.load(None);
+        let issues = issues::of_order(db, &OrderKey::of_issues(TENANT, &ours.row));
+        let text = issues.expect("the database works")[0].0.text();
+
+        for part in parts {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+
+    fn close_issues(&self) {
+        let close = "UPDATE issues SET state = 'closed'";
+        self.world.database().execute(close);
+    }
+
+    /// Runs `erp reconcile` against an ERP that has this sale. Returns what it reports.
+    async fn reconcile(&self, sale: &Sale, fix: bool) -> String {
+        let config = relay_config(self.world.database(), &[]);
+        let pool = Pool::single(&config.database, Duration::from_secs(10));
+        let erp = Box::new(ErpWithSale(sale.clone()));
+
+        let mut report = String::new();
+        let reconciler = Reconciler::new(pool, erp, TENANT, Timestamp::default(), 1);
+        let run = reconciler.run(fix, |event| {
+            if let Event::Found(finding) = event {
+                report.push_str(&finding.detail);
+            }
+        });
+        run.await.expect("they can be compared");
+        report
+    }
+}
+
+struct ErpWithSale(Sale);
+
+#[async_trait]
+impl Gateway for ErpWithSale {
+    fn verification(&self, _: MessageType) -> Verification {
+        Verification::LookupThenSend
+    }
+
+    async fn ping(&self, _: Timestamp) -> Result<String, Failure> {
+        Ok("it is there".to_owned())
+    }
+
+    async fn find(&self, _: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        Ok(None)
+    }
+
+    async fn send(&self, _: &Outgoing) -> Result<Receipt, Failure> {
+        Err(Failure::Rejected("a comparison sends nothing".to_owned()))
+    }
+
+    async fn sales(&self, _: &[String]) -> Result<Vec<Sale>, Failure> {
+        Ok(vec![self.0.clone()])
+    }
+}
+
+fn books(sale: &mut Sale) -> &mut SaleBooks {
+    sale.books.as_mut().expect("it has books")
+}
+
+fn money(sale: &mut Sale) -> &mut SaleMoney {
+    sale.money.as_mut().expect("it has money")
+}
+
+/// A posted and matched booking in the card journal.
+fn booking(origin: MoneyOrigin, amount: i32) -> MoneyBooking {
+    MoneyBooking {
+        number: None,
+        origin,
+        status: MoneyStatus::Posted,
+        amount: amount.into(),
+        unmatched: 0.into(),
+        journal: Some(ErpId("card".to_owned())),
+        customer: None,
+    }
+}
+
+fn by_staff(amount: i32) -> MoneyBooking {
+    booking(MoneyOrigin::Staff { label: None }, amount)
+}
+
+/// A booking on the order's customer that names no sale.
+fn unassigned(amount: i32) -> UnassignedMoney {
+    UnassignedMoney {
+        number: "BNK/9".to_owned(),
+        amount: amount.into(),
+        is_of_customer: true,
+        is_expense: false,
+        other_orders: Vec::new(),
+    }
+}
+
+on_both_databases! {
+    async fn a_rejected_step_is_asked_for_again_only_when_a_figure_changes(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let mut sale = order.uninvoiced_sale();
+        order.check(&sale);
+        order.end_messages(State::DeadLetter.as_str());
+
+        assert_eq!(order.check(&sale), "not_checked");
+        assert_eq!(order.messages(BOOKKEEPING), [State::DeadLetter.as_str()]);
+
+        money(&mut sale).bookings = vec![by_staff(30)];
+        order.check(&sale);
+        assert_eq!(order.messages(BOOKKEEPING), ["withdrawn", "waiting"]);
+
+        // Staff make the invoice themselves, which ends the dead letter.
+        order.end_messages(State::DeadLetter.as_str());
+        assert_eq!(order.check(&order.sale()), "agrees");
+        assert_eq!(order.messages(BOOKKEEPING), ["withdrawn", "withdrawn"]);
+    }
+
+    async fn reconcile_resends_lost_money_once(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let refund_id = order.refund().await;
+        assert_eq!(order.check(&order.credited_sale(&refund_id)), "agrees");
+
+        let mut restored = order.sale();
+        money(&mut restored).bookings.clear();
+        let report = order.reconcile(&restored, false).await;
+        assert!(report.contains("has lost payment pi_1 (30.00 EUR) and refund 7 (10.00 EUR)"), "{report}");
+        assert_eq!(world.count("outbox WHERE state = 'waiting'"), 0);
+
+        for _ in 0..2 {
+            order.reconcile(&restored, true).await;
+            assert_eq!(order.messages("payment.received"), ["delivered", "waiting"]);
+            assert_eq!(order.messages("refund.created"), ["delivered", "waiting"]);
+        }
+    }
+}
+
+on_either_database! {
+    async fn a_step_that_its_message_has_not_achieved_is_an_issue(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let sale = order.uninvoiced_sale();
+        assert_eq!(order.check(&sale), "not_checked");
+        order.end_messages("delivered");
+
+        assert_eq!(order.check(&sale), "agrees invoicing_incomplete");
+        order.assert_issue_says(&["Invoice the sale in the ERP."]);
+        assert_eq!(order.check(&order.sale()), "agrees");
+        assert_eq!(order.messages(BOOKKEEPING), ["delivered"]);
+    }
+
+    async fn an_obstacle_is_an_issue_and_no_message(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let mut sale = order.sale();
+        books(&mut sale).documents[0].status = DocumentStatus::Draft;
+
+        assert_eq!(order.check(&sale), "agrees invoicing_incomplete");
+        assert_eq!(order.check(&order.sale()), "agrees");
+        assert!(order.messages(BOOKKEEPING).is_empty());
+    }
+
+    async fn open_items_are_matched_although_the_comparison_is_unchanged(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let mut sale = order.sale();
+        assert_eq!(order.check(&sale), "agrees");
+
+        for amount in [30, -30] {
+            let id = ErpId(format!("{amount}"));
+            let item = OpenItem { id, account: ErpId::default(), amount: amount.into() };
+            money(&mut sale).open_items.push(item);
+        }
+        order.check(&sale);
+        assert_eq!(order.messages(BOOKKEEPING), ["waiting"]);
+    }
+
+    async fn a_payout_raises_no_issue_while_it_is_on_its_way(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let refund_id = order.refund().await;
+        let mut sale = order.credited_sale(&refund_id);
+
+        // The outgoing payment of 4 may be a part of the refund.
+        money(&mut sale).unassigned.push(unassigned(-4));
+        assert_eq!(order.check(&sale), "differs payout_stopped");
+        order.assert_issue_says(&["10.00 EUR", "BNK/9"]);
+        assert!(order.messages(BOOKKEEPING).is_empty());
+
+        money(&mut sale).unassigned.clear();
+        assert!(!order.check(&sale).contains("payment_differs"));
+        assert_eq!(order.messages(BOOKKEEPING), ["waiting"]);
+
+        order.end_messages("delivered");
+        assert_eq!(order.check(&sale), "differs payout_stopped");
+        order.assert_issue_says(&["with the memo 'S00001 refund 7'"]);
+
+        // Closing the issue does not accept the missing money.
+        order.close_issues();
+        assert_eq!(order.check(&sale), "differs payment_differs");
+
+        money(&mut sale).bookings.push(booking(MoneyOrigin::Payout { refund_id }, -10));
+        assert_eq!(order.check(&sale), "agrees");
+    }
+
+    async fn a_chargeback_is_one_issue_on_the_newest_order_that_it_fits(world: World) {
+        let [older, newer] = exported(&world, ["Ada", "Ada"]).await;
+        let older = PaidOrder::pay(&world, older).await;
+        let newer = PaidOrder::pay(&world, newer).await;
+
+        for (order, other, expected) in [(&older, &newer, "agrees"), (&newer, &older, "differs payment_differs")] {
+            let mut sale = order.sale();
+            let other_orders = vec![other.id.clone()];
+            money(&mut sale).unassigned.push(UnassignedMoney { other_orders, ..unassigned(-30) });
+            assert_eq!(order.check(&sale), expected);
+        }
+        newer.assert_issue_says(&["30.00 EUR in the shop and 0.00 EUR in the ERP", "BNK/9", &older.id]);
+    }
+
+    async fn a_difference_that_was_accepted_in_version_0_3_stays_accepted(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let mut sale = order.sale();
+        order.check(&sale);
+        money(&mut sale).bookings.clear();
+        assert_eq!(order.check(&sale), "differs payment_differs");
+
+        let subject = hex::encode(&Sha256::digest("payment pi_1 -30\n")[..8]);
+        world.database().execute(&format!("UPDATE issues SET state = 'closed', subject = 'gap:{subject}'"));
+        order.reconcile(&sale, true).await;
+        assert_eq!(order.messages("payment.received"), ["delivered"]);
+        assert_eq!(order.check(&sale), "accepted");
+
+        money(&mut sale).bookings.push(by_staff(-5));
+        assert_eq!(order.check(&sale), "differs payment_differs");
+    }
+
+    async fn a_lost_shipment_warns_the_warehouse_once(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let shipment = json!({"externalShipmentId": "OUT/1", "items": [{"lineId": "1", "qty": 3}]});
+        order.record("/v1/shipments", shipment).await;
+
+        for _ in 0..2 {
+            assert_eq!(order.check(&order.sale()), "differs shipment_missing");
+            order.end_messages("delivered");
+        }
+        order.assert_issue_says(&["3 of 'MUG'"]);
+        assert_eq!(order.messages("order.amended"), ["delivered"]);
+    }
+
+    async fn a_lost_invoice_is_not_made_again_even_for_a_new_sale(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        assert_eq!(order.check(&order.sale()), "agrees");
+        assert_eq!(order.check_with(None), "differs sale_missing");
+
+        let exported_again = order.uninvoiced_sale();
+        assert_eq!(order.check(&exported_again), "differs invoice_missing");
+        order.assert_issue_says(&["INV/1 (30.00 EUR)"]);
+        order.close_issues();
+        assert_eq!(order.check(&exported_again), "accepted");
+        assert!(order.messages(BOOKKEEPING).is_empty());
+    }
+
+    async fn reconcile_resends_nothing_unless_exactly_that_amount_is_missing(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let refund_id = order.refund().await;
+        order.check(&order.credited_sale(&refund_id));
+
+        // Staff have typed in a part of each.
+        let mut typed_in = order.credited_sale(&refund_id);
+        money(&mut typed_in).bookings = vec![by_staff(18)];
+        let credit_note = &mut books(&mut typed_in).documents[1];
+        credit_note.origin = DocumentOrigin::Staff { reverses_lines: false };
+        credit_note.total = 4.into();
+
+        // Staff have cancelled both on purpose.
+        let mut cancelled = order.credited_sale(&refund_id);
+        money(&mut cancelled).bookings[0].status = MoneyStatus::Cancelled;
+        books(&mut cancelled).documents[1].status = DocumentStatus::Cancelled;
+
+        for sale in [typed_in, cancelled] {
+            let report = order.reconcile(&sale, true).await;
+            assert!(report.contains("Payments less refunds are 20.00 EUR in the shop"), "{report}");
+            assert_eq!(world.count("outbox WHERE state = 'waiting'"), 0, "{report}");
+        }
+        assert_eq!(world.count("order_checks WHERE verdict = 'not_checked'"), 1, "the poll is to raise the issues");
+    }
+
+    async fn the_desk_and_the_api_show_net_paid_and_what_is_not_booked_yet(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let refund_id = order.refund().await;
+        assert_eq!(order.check(&order.credited_sale(&refund_id)), "agrees");
+
+        let check = world.shop().get(&format!("/v1/orders/{}/check", order.id)).await.expect(200).json();
+        let comparison = &check["comparison"];
+        assert_eq!([&comparison["shopNetPaid"], &comparison["erpNetPaid"]], ["20", "30"]);
+        assert_eq!(comparison["notBookedYet"], json!([{"name": "refund 7", "amount": "-10"}]));
+
+        let page = Operator::new(&world).await.page(&format!("/desk/orders/{}", order.id)).await;
+        let net_paid = r#"Net paid</th><td class="number">20.00 EUR</td><td class="number">30.00 EUR"#;
+        assert!(page.contains(net_paid) && page.contains("not booked yet"), "{page}");
+    }
+}

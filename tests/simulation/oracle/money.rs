@@ -1,0 +1,123 @@
+//! Compares the ERP's payments and payouts with the money in the shop's bank account.
+
+use std::collections::BTreeSet;
+
+use crate::erp::books::Memo;
+use crate::erp::{ErpSale, Movement};
+use crate::world::World;
+
+/// Whether the ERP's money is neither what the shop has had, nor that without some of the payments
+/// and payouts that are staff's to book.
+///
+/// The customer has paid 100 and got 30 back. The ERP has to have 70, or 100 if staff book payouts.
+pub fn differs(world: &World, sale: &ErpSale) -> bool {
+    !is_right_without(world, sale, |movement| {
+        !is_for_service(world, sale, movement)
+    })
+}
+
+/// Whether the ERP's money is right, and not just by a coincidence of sums.
+///
+/// Staff have booked a payment of 70, and a payout of 70 that never happened. The sum of zero looks
+/// as if they had yet to book the payment. The service need not see through that, but it may.
+pub fn is_right(world: &World, sale: &ErpSale) -> bool {
+    is_right_without(world, sale, |movement| {
+        !is_for_service(world, sale, movement) && !sale.has_booking_of(&movement.name)
+    })
+}
+
+/// Whether the ERP has the shop's money, less some of the movements that `may_be_missing`.
+fn is_right_without(
+    world: &World,
+    sale: &ErpSale,
+    may_be_missing: impl Fn(&Movement) -> bool,
+) -> bool {
+    let movements = world.movements();
+
+    let mut right_sums = BTreeSet::from([world.shop.cash]);
+    for movement in movements.iter().filter(|one| may_be_missing(one)) {
+        let without: Vec<i64> = right_sums.iter().map(|sum| sum - movement.amount).collect();
+        right_sums.extend(without);
+    }
+
+    right_sums.contains(&net_paid(sale, &movements))
+}
+
+/// The ERP's money for the sale. What nothing ties to the sale counts only if it has the amount of
+/// one of the shop's `movements`. Any other amount may be for anything that this customer buys.
+fn net_paid(sale: &ErpSale, movements: &[Movement]) -> i64 {
+    let mut sum = 0;
+
+    for booking in sale.books.posted_money() {
+        sum += sale.books.assigned(booking);
+
+        let rest = sale.books.unassigned(booking);
+        if movements.iter().any(|one| one.amount.abs() == rest.abs()) {
+            sum += rest;
+        }
+    }
+
+    sum
+}
+
+/// Whether the service is to book a payment or a payout.
+fn is_for_service(world: &World, sale: &ErpSale, movement: &Movement) -> bool {
+    if sale.past.left_to_staff.contains(&movement.name) {
+        return false;
+    }
+    if movement.amount > 0 {
+        return world.setup.books_payments;
+    }
+
+    // A payout leaves the journal of our payment, which a bank transfer does not.
+    world.setup.pays_out && sale.past.has_booked_payment && !world.transfers.contains(movement)
+}
+
+/// Whether nothing has happened that excuses a difference in money.
+pub fn is_left_to_service(world: &World, sale: &ErpSale) -> bool {
+    let past = &sale.past;
+    !past.have_staff_booked_money && !past.was_restored && world.shop.deleted_payouts == 0
+}
+
+/// Whether a payout of the service has taken the payouts above all that the shop has ever reported.
+/// What staff have booked by mistake, or afterwards, is not held against it.
+pub fn is_paid_out_twice(world: &World, sale: &ErpSale) -> bool {
+    let payouts = world
+        .movements()
+        .into_iter()
+        .map(|one| (-one.amount).max(0));
+    let mut left = payouts.sum::<i64>() + world.shop.deleted_payouts;
+
+    for booking in sale.books.posted_money() {
+        if booking.amount > 0 || booking.stands_for.is_none() {
+            continue;
+        }
+
+        left += booking.amount;
+        if left < 0 && matches!(booking.memo, Memo::OurPayout(_)) {
+            return true;
+        }
+    }
+
+    false
+}
+
+pub fn has_unassigned_payout(sale: &ErpSale) -> bool {
+    let mut bookings = sale.books.posted_money();
+    bookings.any(|booking| sale.books.unassigned(booking) < 0)
+}
+
+/// Whether the service keeps the books of a paid and invoiced sale, and has left open items on both
+/// sides of the customer's account.
+pub fn lacks_matching(world: &World) -> bool {
+    let Some(sale) = &world.sale else {
+        return false;
+    };
+    let keeps_books = world.setup.erp_amends && world.setup.invoice.is_some();
+    if !keeps_books || world.shop.paid_at.is_none() || sale.books.invoiced() == 0 {
+        return false;
+    }
+
+    let open = sale.books.open_items();
+    open.iter().any(|(_, amount)| *amount > 0) && open.iter().any(|(_, amount)| *amount < 0)
+}
