@@ -218,7 +218,11 @@ fn is_all_posted(sale: &ErpSale) -> bool {
 
 /// What the service must never do, whatever issues it raises about it.
 fn check_bookings(world: &World) -> Result<(), Violation> {
-    let Some(sale) = world.sale.as_ref().filter(|_| world.setup.erp_amends) else {
+    // The service books nothing in the simpler kind of ERP.
+    if !world.setup.erp_amends {
+        return Ok(());
+    }
+    let Some(sale) = &world.sale else {
         return Ok(());
     };
 
