@@ -133,6 +133,12 @@ fn probe(db: &mut Db) -> Result<Probed, DbError> {
         return Ok(Probed::OtherVersion);
     }
     if status.has_pending() {
+        // A connection with a wrong `search_path` sees no migrations either. The pool replaces a
+        // connection only after a statement has failed on it, and this one then fails.
+        if !matches!(db, Db::Sqlite(_)) {
+            let statement = "SELECT 1 FROM __diesel_schema_migrations LIMIT 1";
+            on_db!(db, conn => conn.batch_execute(statement))?;
+        }
         return Ok(Probed::NotMigrated);
     }
 
