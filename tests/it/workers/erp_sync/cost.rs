@@ -35,9 +35,13 @@ impl<'a> Process<'a> {
     /// Polls once, and returns the references of the sales that were read in full.
     async fn poll(&self) -> Vec<String> {
         self.odoo.with(|odoo| odoo.polls.reads.clear());
-        self.world
-            .database()
-            .execute("UPDATE connections SET next_poll_at = NULL");
+
+        // An order that differs is checked again after as long as it has been unchanged, which is
+        // milliseconds here. Those checks are put off, so that no read depends on real time.
+        self.world.database().execute(
+            "UPDATE order_checks SET due_at = '2999-01-01 00:00:00' WHERE verdict = 'differs'; \
+             UPDATE connections SET next_poll_at = NULL",
+        );
 
         self.poller.run_once().await.expect("the database works");
         self.odoo.with(|odoo| odoo.polls.reads.clone())
