@@ -15,10 +15,11 @@ use crate::issues::list;
 use support::database::Database;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
+use support::ports::UNREACHABLE;
 use support::process;
 use support::relay::{
-    FAST, ManualRelay, SECRET, connect, connect_sandbox, create, make_due, operation, order,
-    relay_config, shop_with,
+    FAST, ManualRelay, SECRET, connect, connect_sandbox, connect_to, create, make_due, operation,
+    order, relay_config, shop_with,
 };
 use support::world::{TENANT, World, on_either_database};
 
@@ -323,9 +324,7 @@ on_either_database! {
 
     async fn unreachable_erp_aborts_the_comparison(world: World) {
         a_thousand_orders(&world).await;
-        let erp = FakeErp::start();
-        connect(&world, TENANT, &erp, "lookup");
-        drop(erp);
+        connect_to(&world, TENANT, &format!("http://{UNREACHABLE}/orders"), "lookup");
         let (code, report, said) = reconcile(world.database(), &["--fix"]);
         assert_eq!((code, report.len()), (2, 100));
         assert!(said.contains("the comparison stopped: could not connect to the ERP"), "{said}");

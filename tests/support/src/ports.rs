@@ -4,6 +4,11 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
+/// An address that always refuses connections. No test listens on this port, and the OS gives it
+/// neither to a server nor to an outgoing connection. The address of a dropped server is no
+/// substitute, because the server of a concurrent test may get its port.
+pub const UNREACHABLE: &str = "127.0.0.1:1";
+
 /// Below the ephemeral ports (32768 and up on Linux), so no outgoing connection takes a port
 /// between the check and its use.
 const PORTS: Range<u16> = 12_000..32_000;

@@ -12,9 +12,10 @@ use support::database::Dialect;
 
 use crate::workers::retention::{FORGOTTEN, age_where};
 use support::erp::{FakeErp, Step};
+use support::ports::UNREACHABLE;
 use support::relay::{
-    ManualRelay, SHORT_ERP_TIMEOUT, connect, create, lease_for_erp, make_due, operation, order,
-    outcomes, relay_config, shop_with,
+    ManualRelay, SHORT_ERP_TIMEOUT, connect, connect_to, create, lease_for_erp, make_due,
+    operation, order, outcomes, relay_config, shop_with,
 };
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
@@ -173,9 +174,9 @@ on_either_database! {
     }
 
     async fn unreachable_erp_uses_time_budget_but_no_attempts(world: World) {
-        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "lookup");
-        drop(erp);
+        let relay = ManualRelay::new(&world, &[]);
+        let shop = world.caller(TENANT, "shop", EVERYTHING);
+        connect_to(&world, TENANT, &format!("http://{UNREACHABLE}/orders"), "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         for _ in 0..30 {
             make_due(&world);

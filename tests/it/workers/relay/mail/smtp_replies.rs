@@ -9,6 +9,7 @@ use order_service::store::connection::{Connection, Destination};
 use serde_json::json;
 
 use super::{ask, order, shop_with_mail, stands};
+use support::ports::UNREACHABLE;
 use support::relay::{ManualRelay, SECRET, make_due, operation, remote};
 use support::smtp::{FROM, FakeSmtp, Phase, Step};
 use support::world::{World, on_either_database};
@@ -181,8 +182,8 @@ async fn smtp_replies_are_classified() {
             "{step:?}: each was one conversation"
         );
     }
-    let gone = server.url();
-    drop(server);
+
+    let gone = format!("smtp://{UNREACHABLE}");
     let mailer = self::mailer(&gone, true).expect("it is well configured");
     assert_eq!(meaning(&send(&mailer, LONG).await), "not_delivered");
 }
